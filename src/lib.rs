@@ -8,7 +8,7 @@ pub mod http;
 pub mod listen;
 pub mod node;
 pub mod observability;
-pub mod peers;
+pub mod replication;
 pub mod security;
 pub mod storage;
 pub mod text;

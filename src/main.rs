@@ -18,8 +18,8 @@ use causeway::listen::{self, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway::node::{self, AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics, watches, watches::LimitWatch};
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
-use causeway::peers::{self, EndpointOptions, SenderOptions};
 use causeway::replica::{ReplicaOptions, Seed};
+use causeway::replication::{self, EndpointOptions, SenderOptions};
 use causeway::security::auth::ClientAccess;
 use causeway::security::secrets;
 use causeway::security::tls::ActiveTls;
@@ -166,12 +166,13 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
     let options =
         SenderOptions { state_bytes_per_second, keys: keys.clone(), tls: tls.clone(), ..SenderOptions::default() };
-    let _senders = peers::spawn(urls, orders, questions, running.handle.clone(), observer, options);
+    let _senders = replication::spawn(urls, orders, questions, running.handle.clone(), observer, options);
     let (stop, _) = watch::channel(false);
     let workers = Workers::start(available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
-    let endpoint = EndpointOptions { keys, boot: getrandom::u64()?, metrics: peers::GuardMetrics::register(&registry) };
+    let endpoint =
+        EndpointOptions { keys, boot: getrandom::u64()?, metrics: replication::GuardMetrics::register(&registry) };
     let servers =
         serve(&config, (&running, &telemetry, &registry), (endpoint, clients, tls), listeners, (&stop, &workers));
     start.in_scope(|| banner(&config));
@@ -284,7 +285,7 @@ fn serve(
     let metrics = requests.clone();
     let options = HttpOptions { sampler, tls: over_tls, stopping, metrics, clients: admitted, ..http_options(config) };
     let clients = http::app(running.handle.clone(), options).merge(console::router());
-    let peers = peers::router(running.handle.clone(), endpoint);
+    let peers = replication::router(running.handle.clone(), endpoint);
     let mut limits = request_limits(running.handle.clone(), requests);
     let max_connections = max_connections(config, 1 + usize::from(listeners.peers.is_some()));
     let mut listen = |listener, router, only_local, tls, whose: &'static str| {

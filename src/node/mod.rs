@@ -3,7 +3,7 @@
 //! [`start()`] runs two threads. The *owner* takes commands, passes them to the replica and carries out its effects; it
 //! waits for the disk only to read key states. The *committer* makes staged writes durable. All writes that are staged
 //! during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in one
-//! batch to each thread that serves requests ([`deliver_replies`]). `http` and `peers` use the node through
+//! batch to each thread that serves requests ([`deliver_replies`]). `http` and `replication` use the node through
 //! [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are

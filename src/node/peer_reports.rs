@@ -27,7 +27,7 @@ const FRESH: Duration = Duration::from_millis(400);
 /// How many questions to one peer may wait. Further ones get no answer.
 pub(super) const MAX_QUESTIONS: usize = 16;
 
-/// A question to a peer. The module `peers` sends it.
+/// A question to a peer. The module `replication` sends it.
 pub struct PeerQuestion {
     pub question: ReportRequest,
     reply: oneshot::Sender<NodeReport>,

@@ -273,7 +273,7 @@ impl Cluster {
     }
 }
 
-/// Does the work of the senders in `peers`, without a network.
+/// Does the work of the senders in `replication`, without a network.
 async fn carry(mut orders: Receiver<Send>, from: NodeHandle, to: NodeHandle, up: Arc<AtomicBool>) {
     while let Some(Send { link, mut push, ops, probe, state }) = orders.recv().await {
         if state && !probe {

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use causeway::peers::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
+use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
 use causeway::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -13,7 +13,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node", &["causality", "replica", "format", "storage"]),
     ("backup", &["causality", "replica", "format", "storage"]),
     ("http", &["causality", "replica", "format", "storage", "node", "security", "text"]),
-    ("peers", &["causality", "replica", "format", "storage", "node", "security"]),
+    ("replication", &["causality", "replica", "format", "storage", "node", "security"]),
     ("observability", &["causality", "replica", "format", "storage", "node"]),
     ("console", &[]),
     ("listen", &["security"]),
@@ -294,8 +294,8 @@ fn planted_breaches_are_found() {
     let source = |path: &str, text: &str| Source::new(Path::new(path), text.to_owned());
     let imports = |path: &str, text: &str| wrong_imports(&source(path, text)).len();
     assert_eq!(imports("protocol/src/replica/x.rs", "use crate::{causality::Dot,\n    storage::{A, B}, node};"), 2);
-    assert_eq!(imports("src/http/x.rs", "fn f() { crate::peers::g() }"), 1);
-    assert_eq!(imports("src/http/x.rs", "// crate::peers\nuse crate::node::NodeHandle;\nuse crate::http::y;"), 0);
+    assert_eq!(imports("src/http/x.rs", "fn f() { crate::replication::g() }"), 1);
+    assert_eq!(imports("src/http/x.rs", "// crate::replication\nuse crate::node::NodeHandle;\nuse crate::http::y;"), 0);
     assert_eq!(imports("src/new/mod.rs", ""), 1);
     assert_eq!(imports("protocol/src/replica/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::storage::A;\n}"), 0);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use causeway::format::message;
 use causeway::format::report::{self, ReportRequest};
-use causeway::peers::FACTS_CALL;
+use causeway::replication::FACTS_CALL;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use causeway::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use causeway::format::state::{self, StateHead};
 use causeway::format::{message, op, siblings};
-use causeway::peers::{CALL, STATE_CALL};
 use causeway::replica::{Entry, Op, Protocol, Push, Rejection, Sibling, Siblings, Statement};
+use causeway::replication::{CALL, STATE_CALL};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::{Method, RequestBuilder};
 

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
-use causeway::peers::{CALL, FACTS_CALL, STATE_CALL};
+use causeway::replication::{CALL, FACTS_CALL, STATE_CALL};
 use tokio::net::TcpListener;
 
 use super::node::Node;

@@ -7,7 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::routing::post;
 use causeway::causality::NodeId;
-use causeway::peers::CALL;
+use causeway::replication::CALL;
 use causeway::storage::BatchLimit;
 use tokio::net::TcpListener;
 

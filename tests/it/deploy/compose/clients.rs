@@ -5,7 +5,7 @@ use std::env;
 use std::path::Path;
 use std::process::Command;
 
-use causeway::peers::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
+use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
 
 use super::cluster::{ALL, Cluster, succeed};
 

@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use causeway::peers::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
+use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use causeway::format::message;
-use causeway::peers::CALL;
+use causeway::replication::CALL;
 
 use crate::local;
 use crate::support::api::{Answer, send};

@@ -1,6 +1,6 @@
 //! A node with a separate peer port refuses the requests of peers at its client port, even if their signature is valid.
 
-use causeway::peers::{FACTS_CALL, HELLO_CALL, STATE_CALL};
+use causeway::replication::{FACTS_CALL, HELLO_CALL, STATE_CALL};
 use causeway::security::auth::{RequestSigner, digest};
 use tempfile::TempDir;
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use causeway::causality::NodeId;
 use causeway::format::message;
-use causeway::peers::CALL;
 use causeway::replica::{PushAnswer, Statement};
+use causeway::replication::CALL;
 use causeway::security::auth::HEADER;
 use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causeway::peers::CALL;
+use causeway::replication::CALL;
 use reqwest::{Identity, Method};
 use tempfile::TempDir;
 
