@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 pub(super) use kind::Kind;
 
 use super::spans;
-use crate::node::{DiskReserveReached, Draining, NotReached, SetError};
+use crate::node::{DiskReserveReached, Draining, NotReached, SubmitError};
 use crate::replica::WriteError;
 use crate::storage::StorageError;
 
@@ -176,29 +176,29 @@ pub(super) const OF_WRITE: &[Kind] = &[
     Kind::IdempotencyKeyReused,
 ];
 
-impl From<SetError> for Problem {
-    fn from(error: SetError) -> Self {
+impl From<SubmitError> for Problem {
+    fn from(error: SubmitError) -> Self {
         let detail = error.to_string();
         match error {
-            SetError::Draining(draining) => draining.into(),
-            SetError::NoRoom(no_room) => no_room.into(),
-            SetError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
-            SetError::Stopping => {
+            SubmitError::Draining(draining) => draining.into(),
+            SubmitError::NoRoom(no_room) => no_room.into(),
+            SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
+            SubmitError::Stopping => {
                 Self::new(Kind::Stopping, "this node is stopping; whether the write was still made is unknown")
             }
-            SetError::Refused(WriteError::KeyReused { dot }) => {
+            SubmitError::Refused(WriteError::KeyReused { dot }) => {
                 Self::new(Kind::IdempotencyKeyReused, detail).with("dot", dot.to_string())
             }
-            SetError::Refused(WriteError::TooManyIncarnations { limit }) => {
+            SubmitError::Refused(WriteError::TooManyIncarnations { limit }) => {
                 Self::new(Kind::TooManyIncarnations, detail).with("limit", limit)
             }
-            SetError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
-            SetError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
-            SetError::Refused(WriteError::Unreadable(_)) => {
+            SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
+            SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
+            SubmitError::Refused(WriteError::Unreadable(_)) => {
                 tracing::error!(%detail, "a write could not read what it replaces");
                 Self::new(Kind::StorageUnreadable, detail)
             }
-            SetError::Refused(WriteError::TooManySiblings { key, siblings, limit }) => {
+            SubmitError::Refused(WriteError::TooManySiblings { key, siblings, limit }) => {
                 Self::new(Kind::TooManySiblings, detail).about(&key).with("siblings", siblings).with("limit", limit)
             }
         }

@@ -75,7 +75,7 @@ pub(super) struct AdmittedRequest<T> {
     under_way: Option<OpenWrite>,
 }
 
-impl<T: std::marker::Send + 'static> AdmittedRequest<T> {
+impl<T: Send + 'static> AdmittedRequest<T> {
     pub(super) fn answer(self, outcome: T, batches: &mut ReplyBatches) {
         self.admitted.answered();
         drop(self.under_way);
@@ -118,7 +118,7 @@ pub(super) struct HandleShared {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum SetError {
+pub enum SubmitError {
     /// The node is being drained.
     #[error(transparent)]
     Draining(#[from] Draining),
@@ -193,7 +193,7 @@ impl NodeHandle {
     }
 
     /// Checks whether a write of about `bytes` would be admitted now. If not, its body need not be read.
-    pub fn would_write(&self, bytes: usize) -> Result<(), SetError> {
+    pub fn would_write(&self, bytes: usize) -> Result<(), SubmitError> {
         self.would_take()?;
         Ok(self.shared.writes.has_room(bytes)?)
     }
@@ -201,7 +201,7 @@ impl NodeHandle {
     /// Checks a write whose body has not arrived yet. `coming` other bodies with `coming_bytes` are arriving, too; they
     /// count only if the node is busy. Returns whether a place was reserved for the write behind these others
     /// ([`Self::write_expected`]).
-    pub fn would_write_behind(&self, coming: usize, coming_bytes: usize, bytes: usize) -> Result<bool, SetError> {
+    pub fn would_write_behind(&self, coming: usize, coming_bytes: usize, bytes: usize) -> Result<bool, SubmitError> {
         self.would_take()?;
         let is_busy = self.shared.writes.is_busy();
         let (coming, coming_bytes) = if is_busy { (coming, coming_bytes) } else { (0, 0) };
@@ -216,7 +216,7 @@ impl NodeHandle {
     }
 
     /// Checks whether the node takes any writes.
-    fn would_take(&self) -> Result<(), SetError> {
+    fn would_take(&self) -> Result<(), SubmitError> {
         if self.is_draining() {
             return Err(Draining.into());
         }
@@ -232,13 +232,13 @@ impl NodeHandle {
     }
 
     /// Writes, and returns once the write is durable and visible on this node.
-    pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SetError> {
+    pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         self.write_admitted(write, Admission::admit).await
     }
 
     /// Performs a write that [`Self::would_write_behind`] let in. It is admitted even if more writes wait by now than
     /// the disk's present speed allows.
-    pub async fn write_expected(&self, write: Write) -> Result<AcceptedWrite, SetError> {
+    pub async fn write_expected(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         self.write_admitted(write, Admission::admit_expected).await
     }
 
@@ -246,7 +246,7 @@ impl NodeHandle {
         &self,
         write: Write,
         admit: fn(Arc<Admission>, usize) -> Result<Permit, Overloaded>,
-    ) -> Result<AcceptedWrite, SetError> {
+    ) -> Result<AcceptedWrite, SubmitError> {
         let bytes = write.entries.iter().map(|(key, value)| size(key, value.as_ref())).sum();
         let under_way = Some(self.shared.gate.enter()?);
         self.take_room(bytes)?;
@@ -255,8 +255,8 @@ impl NodeHandle {
         self.shared
             .commands
             .send(Command::Write(write, AdmittedRequest { reply, admitted, under_way }))
-            .map_err(|_| SetError::Stopping)?;
-        Ok(outcome.await.map_err(|_| SetError::Stopping)??)
+            .map_err(|_| SubmitError::Stopping)?;
+        Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
 
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
@@ -274,13 +274,13 @@ impl NodeHandle {
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }
 
-    /// Passes on a peer's answer to a [`Send`](crate::replica::Send).
+    /// Passes on a peer's answer to a [`SendOrder`](crate::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
         // A stopping node does not need the answer.
         let _ = self.shared.commands.send(Command::Answered { link, carried, answer });
     }
 
-    /// Reports that a [`Send`](crate::replica::Send) failed.
+    /// Reports that a [`SendOrder`](crate::replica::SendOrder) failed.
     pub fn send_failed(&self, link: LinkId, rejection: Option<Rejection>) {
         let _ = self.shared.commands.send(Command::SendFailed { link, rejection });
     }

@@ -31,7 +31,7 @@ mod trimming;
 pub use admission::{AdmissionLimit, Overloaded};
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};
-pub use handle::{ConfiguredMembers, NodeHandle, NodeStatus, NotReached, OriginGap, PushError, SetError};
+pub use handle::{ConfiguredMembers, NodeHandle, NodeStatus, NotReached, OriginGap, PushError, SubmitError};
 pub use history::STEP_MS;
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use peer_reports::{PeerQuestion, PeerReport};

@@ -20,7 +20,7 @@ use super::wall_now;
 use crate::causality::{Dot, NodeId};
 use crate::replica::{
     AcceptedWrite, Adopted, Append, Effect, Input, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    Send, TICK_MS, View, WriteError,
+    SendOrder, TICK_MS, View, WriteError,
 };
 use crate::storage::{Damage, StateBuilder, Storage, StorageError};
 
@@ -38,7 +38,7 @@ pub(super) struct Owner {
     pub(super) history: Arc<History>,
     pub(super) state_receiver: Arc<StateReceiver>,
     pub(super) trimming: Trimming,
-    pub(super) orders: Vec<mpsc::Sender<Send>>,
+    pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
 }

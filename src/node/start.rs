@@ -21,7 +21,7 @@ use super::state_receiver::StateReceiver;
 use super::trimming::Trimming;
 use super::wall_now;
 use crate::causality::{MAX_INCARNATIONS, NodeId};
-use crate::replica::{Recovered, Replica, ReplicaOptions, Seed, Send, View};
+use crate::replica::{Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use crate::storage::Storage;
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct RunningNode {
     pub handle: NodeHandle,
     /// What to send to each peer, in the order of `ReplicaOptions::peers`. A peer has one order at a time, which must
     /// end with a call of `NodeHandle::answered`, `state_answered` or `send_failed`.
-    pub orders: Vec<mpsc::Receiver<Send>>,
+    pub orders: Vec<mpsc::Receiver<SendOrder>>,
     /// Questions to each peer, in the same order. Answer each, or drop it if there is no answer.
     pub questions: Vec<mpsc::Receiver<PeerQuestion>>,
     /// Resolves when the owner thread has ended, for whatever reason.

@@ -226,10 +226,10 @@ async fn a_failed_commit_leaves_a_read_only_node_that_says_so() {
     handle.write(write("k", "before")).await.unwrap();
     storage.fail.store(true, Ordering::SeqCst);
     let unknown = handle.write(write("k", "lost")).await;
-    assert!(matches!(unknown, Err(SetError::Refused(WriteError::OutcomeUnknown))), "{unknown:?}");
+    assert!(matches!(unknown, Err(SubmitError::Refused(WriteError::OutcomeUnknown))), "{unknown:?}");
     storage.fail.store(false, Ordering::SeqCst);
     let refused = handle.write(write("k", "after")).await;
-    assert!(matches!(refused, Err(SetError::Refused(WriteError::ReadOnly))), "{refused:?}");
+    assert!(matches!(refused, Err(SubmitError::Refused(WriteError::ReadOnly))), "{refused:?}");
     assert!(handle.status().view.read_only);
     assert_eq!(&*handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "before");
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
@@ -270,7 +270,7 @@ async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
         })
         .collect();
     wait_until(|| handle.status().waiting_requests == 2).await;
-    assert!(matches!(handle.write(write("k", "v")).await, Err(SetError::Overloaded(_))));
+    assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Overloaded(_))));
     drop(held);
     for write in waiting {
         write.await.unwrap().unwrap();
@@ -285,7 +285,7 @@ async fn a_node_that_is_being_drained_does_not_ask_for_the_body_of_a_write() {
     let handle = running.handle.clone();
     handle.would_write(1).unwrap();
     handle.set_draining(true);
-    assert!(matches!(handle.would_write(1), Err(SetError::Draining(_))));
+    assert!(matches!(handle.would_write(1), Err(SubmitError::Draining(_))));
     handle.set_draining(false);
     handle.would_write(1).unwrap();
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
@@ -303,7 +303,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
         async move { handle.write(write("k", "v")).await }
     });
     wait_until(|| handle.status().waiting_requests == 1).await;
-    assert!(matches!(handle.would_write(1), Err(SetError::Overloaded(_))));
+    assert!(matches!(handle.would_write(1), Err(SubmitError::Overloaded(_))));
     let sender = Statement {
         node: NodeId(1),
         boot: 1,
@@ -332,7 +332,7 @@ async fn writes_whose_clients_went_away_count_until_the_disk_has_them() {
         let gone = tokio::time::timeout(Duration::from_millis(1), handle.write(write("k", "v"))).await;
         assert!(gone.is_err());
     }
-    assert!(matches!(handle.write(write("k", "v")).await, Err(SetError::Overloaded(_))));
+    assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Overloaded(_))));
     drop(held);
     wait_until(|| handle.status().waiting_requests == 0).await;
     handle.write(write("k", "v")).await.unwrap();
@@ -354,7 +354,7 @@ async fn a_stop_finishes_what_was_taken_in() {
     drop(held);
     under_way.await.unwrap().unwrap();
     stopping.await.unwrap();
-    assert!(matches!(handle.write(write("k", "v")).await, Err(SetError::Stopping)));
+    assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Stopping)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,7 +38,7 @@ pub use guard::GuardMetrics;
 pub use receiver::{EndpointOptions, router};
 
 use crate::node::{NodeHandle, Observer, PeerQuestion};
-use crate::replica::{LinkId, Send};
+use crate::replica::{LinkId, SendOrder};
 use crate::security::auth::SharedKeyring;
 use crate::security::tls::ActiveTls;
 use crate::storage::BatchLimit;
@@ -103,7 +103,7 @@ impl Default for SenderOptions {
 /// when its node does; dropping the set ends all at once.
 pub fn spawn(
     urls: Vec<String>,
-    orders: Vec<mpsc::Receiver<Send>>,
+    orders: Vec<mpsc::Receiver<SendOrder>>,
     questions: Vec<mpsc::Receiver<PeerQuestion>>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,

@@ -16,7 +16,7 @@ use crate::causality::{Dot, NodeId, Origin};
 use crate::format::message;
 use crate::format::state::{PieceOutcome, StateAnswer};
 use crate::node::{NodeHandle, Observer, PushAttempt, StateProgress};
-use crate::replica::{LinkId, OpRange, Push, PushAnswer, Send};
+use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
 use crate::storage::{BatchLimit, StorageError};
 
 /// The smallest batch limit, for connections that are too slow for larger batches.
@@ -61,7 +61,7 @@ impl Sender {
     }
 
     /// Carries out orders, one after the other, until the node has ended.
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Send>) {
+    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<SendOrder>) {
         loop {
             let order = match &self.transfer {
                 None => orders.recv().await,
@@ -79,7 +79,7 @@ impl Sender {
         }
     }
 
-    async fn carry_out(&mut self, order: Send) {
+    async fn carry_out(&mut self, order: SendOrder) {
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
             self.give_up("another node is there now");
@@ -97,7 +97,7 @@ impl Sender {
     }
 
     /// Whether the peer no longer needs the state transfer, even if another node supplied the state.
-    fn is_over(&self, transfer: &StateSender, order: &Send) -> bool {
+    fn is_over(&self, transfer: &StateSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.status().view;
         gets_ops || view.links.get(self.link.0).is_some_and(|link| view.has(link, transfer.vector()))
@@ -111,8 +111,8 @@ impl Sender {
     }
 
     /// Sends a push, with or without ops. If a piece may not be sent yet, a push without ops goes instead.
-    async fn push(&mut self, order: Send) {
-        let Send { push, ops: wanted, probe, state, .. } = order;
+    async fn push(&mut self, order: SendOrder) {
+        let SendOrder { push, ops: wanted, probe, state, .. } = order;
         let expected = push.to;
         let (batch, span) = self.batch(push, wanted.clone(), probe || state).await;
         // A failed attempt without ops is reported with the ops that wait for the peer.
@@ -135,7 +135,7 @@ impl Sender {
     }
 
     /// Sends the next piece of this node's state.
-    async fn piece(&mut self, peer: NodeId, order: Send) {
+    async fn piece(&mut self, peer: NodeId, order: SendOrder) {
         let span = self.transfer.as_ref().map_or_else(|| state_sender::span(peer), |transfer| transfer.span().clone());
         let outcome = self.try_piece(peer, order.push, &span).instrument(span.clone()).await;
         let (about, answer) = match &outcome {

@@ -38,7 +38,7 @@ pub struct StoreIdentity {
 }
 
 /// A store of one node's data. All methods take `&self`: reads never wait for a commit.
-pub trait Storage: KeyStates + std::marker::Send + Sync + 'static {
+pub trait Storage: KeyStates + Send + Sync + 'static {
     /// Makes the appends and the checkpoint durable, all or nothing, and only then visible to readers. The appends must
     /// be in order of position and follow the last commit. After an error, none of them is visible and every later
     /// commit fails: what is on disk is unknown until the store is opened again.
@@ -118,7 +118,7 @@ pub enum MergeBase {
 
 /// A new state that is being built and that no reader sees. If it is dropped before it is adopted, it leaves nothing
 /// behind. `Any` lets the store check that a builder is one of its own.
-pub trait StateBuilder: Any + std::marker::Send {
+pub trait StateBuilder: Any + Send {
     /// Adds the next keys of the peer's state, in byte order. `keys` holds all of the peer's keys from the end of the
     /// last call up to `through`. In the last call, `through` is `None`.
     fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) -> Result<(), StorageError>;
@@ -212,7 +212,7 @@ pub struct LogSize {
 }
 
 /// The whole state as of one commit, with its version vector.
-pub trait Snapshot: std::marker::Send + Sync {
+pub trait Snapshot: Send + Sync {
     /// The version vector of all ops that the state includes.
     fn vector(&self) -> &VersionVector;
 

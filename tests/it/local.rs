@@ -14,7 +14,7 @@ use causeway::format::state::{PieceOutcome, StateAnswer, StateHead, StatePiece};
 use causeway::http::{HttpOptions, app};
 use causeway::listen::{ListenOptions, ListenerEnd, serve};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
-use causeway::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, Send};
+use causeway::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
 use causeway::storage::{BatchLimit, DiskStorage, MemoryStorage, Storage, StoreIdentity};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
@@ -274,8 +274,8 @@ impl Cluster {
 }
 
 /// Does the work of the senders in `replication`, without a network.
-async fn carry(mut orders: Receiver<Send>, from: NodeHandle, to: NodeHandle, up: Arc<AtomicBool>) {
-    while let Some(Send { link, mut push, ops, probe, state }) = orders.recv().await {
+async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle, up: Arc<AtomicBool>) {
+    while let Some(SendOrder { link, mut push, ops, probe, state }) = orders.recv().await {
         if state && !probe {
             send_state(&from, &to, link, push, &up).await;
             continue;

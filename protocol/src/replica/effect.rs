@@ -100,7 +100,7 @@ pub enum Effect {
     /// Send a push to a peer, with ops from the log or a piece of the state. Then feed exactly one of
     /// [`Input::Answered`], [`Input::StateAnswered`] and [`Input::SendFailed`], once. Until then, nothing more is sent
     /// to that peer.
-    Send(Send),
+    Send(SendOrder),
     /// An op became visible on this node.
     Visible(Visible),
     /// A peer's statement shows that the peer received more of this node's own ops.
@@ -265,7 +265,7 @@ impl OpRange {
 
 /// A push to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Send {
+pub struct SendOrder {
     pub link: LinkId,
     /// The push. The shell adds the ops.
     pub push: Push,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Send};
+use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, SendOrder};
 use super::message::{Echo, Push, PushAnswer, Rejection, Statement};
 use super::peer_progress::{self, PeerProgress};
 use super::protocol::Feature;
@@ -320,7 +320,7 @@ impl Replica {
         link.asked = Some(now.mono);
         let push =
             Push { cluster: self.options.cluster.clone(), to: link.node, sender, ops: Vec::new(), echo: link.echo };
-        effects.push(Effect::Send(Send { link: id, push, ops, probe, state }));
+        effects.push(Effect::Send(SendOrder { link: id, push, ops, probe, state }));
     }
 
     pub(super) fn answered(

@@ -93,7 +93,7 @@ use std::sync::Arc;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
     AcceptedWrite, Adopted, Append, Checkpoint, Effect, IdempotentRequest, Input, LinkId, LinkView, MonoMs, Now,
-    OpRange, PeerChange, Recovered, Replaces, RequestId, Send, Totals, View, Visible, Write, WriteError,
+    OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write, WriteError,
 };
 pub use idempotency::{KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES, REPEATS_MS};
 pub use incoming_state::{IncomingState, InvalidState, PeerState};

@@ -14,7 +14,7 @@ use causeway_protocol::causality::{CausalContext, Dot, NodeId, Origin, VersionVe
 use causeway_protocol::format;
 use causeway_protocol::replica::{
     Append, Effect, Input, Key, KeyStates, LinkId, MonoMs, Now, Op, OpRange, Push, PushAnswer, Recovered, Rejection,
-    Replaces, Replica, ReplicaOptions, RequestId, Seed, Send, Siblings, Unreadable, Write,
+    Replaces, Replica, ReplicaOptions, RequestId, Seed, SendOrder, Siblings, Unreadable, Write,
 };
 
 const NODES: usize = 3;
@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Sends a push with the ops that the replica wants to send.
-    fn post(&mut self, from: usize, Send { link, push, ops, probe, .. }: Send) {
+    fn post(&mut self, from: usize, SendOrder { link, push, ops, probe, .. }: SendOrder) {
         let log = &self.nodes[from].log;
         let in_range = |range: &OpRange| log.range(range.origin.dot(range.first)..=range.origin.dot(range.last));
         let mut wanted: Vec<&(u64, Arc<Op>)> = ops.iter().flat_map(in_range).map(|(_, op)| op).collect();

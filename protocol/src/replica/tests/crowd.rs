@@ -47,7 +47,7 @@ impl Crowd {
         let mut effects = self.lone.after(ms).feed(Input::Tick);
         let sends = !effects.is_empty();
         while let Some(effect) = effects.pop() {
-            if let Effect::Send(Send { link, probe, .. }) = effect {
+            if let Effect::Send(SendOrder { link, probe, .. }) = effect {
                 self.peers[link.0].offered += u64::from(!probe);
                 effects.extend(self.answer(link));
             }

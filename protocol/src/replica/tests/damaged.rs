@@ -2,12 +2,12 @@
 
 use super::faults::{Lone, statement};
 use crate::causality::NodeId;
-use crate::replica::{Effect, Input, LinkId, PushAnswer, Replaces, RequestId, Send, Statement, TICK_MS, Write};
+use crate::replica::{Effect, Input, LinkId, PushAnswer, Replaces, RequestId, SendOrder, Statement, TICK_MS, Write};
 
 const PEER: NodeId = NodeId(1);
 
 /// Returns what the replica sends to its only peer.
-fn sent(effects: &[Effect]) -> Option<&Send> {
+fn sent(effects: &[Effect]) -> Option<&SendOrder> {
     effects.iter().find_map(|effect| match effect {
         Effect::Send(send) => Some(send),
         _ => None,

@@ -372,7 +372,7 @@ impl World {
     }
 
     /// Sends what a shell would send: the ops of the ranges in order of position, as many as fit.
-    fn post(&mut self, from: usize, send: Send) {
+    fn post(&mut self, from: usize, send: SendOrder) {
         let own = self.nodes[from].id;
         let to = if send.link.0 < own { send.link.0 } else { send.link.0 + 1 };
         if send.state && !send.probe {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, Origin};
 use causeway_protocol::format::state::{PieceOutcome, StateAnswer};
 use causeway_protocol::format::{message, state};
-use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, Send};
+use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
 
 use super::states::Waiting;
 use super::{Happening, World};
@@ -19,8 +19,8 @@ const GIVE_UP: Micros = 2_000_000;
 const REFUSED: Micros = 1_000;
 
 impl World {
-    pub(super) fn send(&mut self, machine: usize, send: Send) {
-        let Send { link, push, ops, probe, state } = send;
+    pub(super) fn send(&mut self, machine: usize, send: SendOrder) {
+        let SendOrder { link, push, ops, probe, state } = send;
         if !state && !probe && !ops.is_empty() {
             self.forget_state(machine, link);
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::format::state::{self, PieceOutcome, StateAnswer, StateHead, StatePiece};
-use causeway_protocol::replica::{Adopted, Input, Key, LinkId, PeerState, Push, PushAnswer, Rejection, Send};
+use causeway_protocol::replica::{Adopted, Input, Key, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder};
 
 use super::{Happening, World};
 use crate::Micros;
@@ -67,8 +67,8 @@ pub struct Adoption {
 }
 
 impl World {
-    pub(super) fn send_piece(&mut self, machine: usize, send: Send) {
-        let Send { link, push, ops, .. } = send;
+    pub(super) fn send_piece(&mut self, machine: usize, send: SendOrder) {
+        let SendOrder { link, push, ops, .. } = send;
         let now = self.now;
         let Machine { process, volume, rng, node, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("its replica just spoke");
