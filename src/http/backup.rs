@@ -148,13 +148,13 @@ async fn send(
     loop {
         let snapshot = snapshot.clone();
         let read = blocking(move || {
-            let piece = snapshot.piece(after.as_deref(), PART)?;
-            let bytes = if piece.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&piece.keys) };
+            let chunk = snapshot.chunk(after.as_deref(), PART)?;
+            let bytes = if chunk.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&chunk.keys) };
             let bytes = bytes.map_err(|error| {
                 tracing::error!(%error, "a key is too large for a backup");
                 Problem::new(Kind::StorageUnreadable, error.to_string())
             })?;
-            Ok((piece.keys.last().map(|(key, _)| key.clone()), piece.is_last, writer, bytes))
+            Ok((chunk.keys.last().map(|(key, _)| key.clone()), chunk.is_last, writer, bytes))
         });
         let (last, is_last, returned, bytes) = read.await.map_err(|_| BackupFailure::Failed)?;
         (after, writer) = (last, returned);

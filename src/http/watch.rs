@@ -74,7 +74,8 @@ pub(super) async fn watch(State(app): SharedApp, request: Request) -> Result<Res
     let context = app.tokens.of(&view.vector).text.clone();
     let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: app.node.members().own.0, context });
     let prefix = prefix.unwrap_or_default().into();
-    let watch = WatchStream { app: app.clone(), prefix, cursor, adoptions: view.adoptions, told: Instant::now() };
+    let watch =
+        WatchStream { app: app.clone(), prefix, cursor, installations: view.installations, told: Instant::now() };
     Ok(sse::answer(&request, &app, first, admitted, |events| watch.run(events)))
 }
 
@@ -142,8 +143,8 @@ struct WatchStream {
     prefix: Arc<str>,
     /// Up to where the log was read.
     cursor: Cursor,
-    /// How many transferred states the node had adopted when the watch began.
-    adoptions: u64,
+    /// How many transferred states the node had installed when the watch began.
+    installations: u64,
     /// When the last event was sent.
     told: Instant,
 }
@@ -167,7 +168,7 @@ impl WatchStream {
             advanced = node.advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
             () = sleep_until(silent_until) => return self.tell(self.cursor_event(), events).await,
         };
-        if view.adoptions != self.adoptions {
+        if view.installations != self.installations {
             return Err(StreamEnd::Reset);
         }
         let began = Instant::now();
@@ -195,7 +196,7 @@ impl WatchStream {
 
     /// Returns why the log no longer contains the next op.
     fn lost(&self) -> StreamEnd {
-        // Only the adoption of a state makes positions leap. Its view may not be published yet.
+        // Only the installation of a state makes positions leap. Its view may not be published yet.
         match self.app.node.log_start().saturating_sub(self.cursor.position()) {
             LEAP.. => StreamEnd::Reset,
             _ => StreamEnd::TooSlow,

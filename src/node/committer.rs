@@ -19,7 +19,7 @@ pub(super) enum Work {
     /// Drop the log up to the end of its damaged part.
     GiveUpLog,
     /// Replace this node's state with the merge of it and a peer's.
-    Adopt { builder: Box<dyn StateBuilder> },
+    Install { builder: Box<dyn StateBuilder> },
 }
 
 pub(super) struct Committer {
@@ -50,8 +50,8 @@ impl Committer {
             }
             Work::Trim { through } => Command::Trimmed { outcome: attempt(|| self.storage.trim(through)) },
             Work::GiveUpLog => Command::Trimmed { outcome: attempt(|| self.storage.give_up_log()) },
-            Work::Adopt { builder } => {
-                Command::Adopted { outcome: attempt(|| self.storage.adopt(builder).map(Box::new)) }
+            Work::Install { builder } => {
+                Command::Installed { outcome: attempt(|| self.storage.install(builder).map(Box::new)) }
             }
         }
     }

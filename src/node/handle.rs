@@ -13,13 +13,13 @@ use super::disk_reserve::{DiskReserve, DiskReserveReached};
 use super::draining::{Draining, OpenWrite, WriteGate};
 use super::history::History;
 use super::peer_reports::PeerReports;
-use super::progress::{StateProgress, StateTotals, Transfers};
+use super::progress::{TransferProgress, TransferTotals, Transfers};
 use super::replies::{ReplyBatches, ReplySender};
-use super::state_receiver::{ReceiveStep, StateReceiver};
+use super::state_receiver::{ReceiveStep, TransferReceiver};
 use crate::causality::{Dot, NodeId, VersionVector, WallMs};
-use crate::format::state::{PieceOutcome, StateAnswer, StatePiece};
+use crate::format::state::{ChunkAnswer, ChunkOutcome, TransferChunk};
 use crate::replica::{
-    AcceptedWrite, Adopted, Key, LinkId, OpRange, Push, PushAnswer, Rejection, Value, View, Write, WriteError,
+    AcceptedWrite, InstalledState, Key, LinkId, OpRange, Push, PushAnswer, Rejection, Value, View, Write, WriteError,
 };
 use crate::storage::{
     BatchLimit, Damage, DiskSpace, LogHold, LogId, LogSize, Snapshot, StateBuilder, Storage, StorageError, StoredOp,
@@ -38,7 +38,7 @@ pub(super) enum Command {
         carried: Vec<Dot>,
         answer: PushAnswer,
     },
-    StateAnswered {
+    ChunkAnswered {
         link: LinkId,
         answer: PushAnswer,
         taken: bool,
@@ -47,14 +47,14 @@ pub(super) enum Command {
         link: LinkId,
         rejection: Option<Rejection>,
     },
-    /// A peer's whole state was received and can be adopted.
-    Adopt {
+    /// A peer's whole state was received and can be installed.
+    Install {
         builder: Box<dyn StateBuilder>,
-        progress: StateProgress,
+        progress: TransferProgress,
         reply: oneshot::Sender<Result<(), StorageError>>,
     },
-    Adopted {
-        outcome: Result<Box<Adopted>, StorageError>,
+    Installed {
+        outcome: Result<Box<InstalledState>, StorageError>,
     },
     Trimmed {
         outcome: Result<VersionVector, StorageError>,
@@ -113,7 +113,7 @@ pub(super) struct HandleShared {
     pub(super) history: Arc<History>,
     pub(super) peers: PeerReports,
     pub(super) transfers: Arc<Transfers>,
-    pub(super) state_receiver: Arc<StateReceiver>,
+    pub(super) state_receiver: Arc<TransferReceiver>,
     pub(super) started: WallMs,
 }
 
@@ -180,11 +180,11 @@ pub struct NodeStatus {
     /// Requests refused because too many were waiting.
     pub refused_requests: u64,
     /// State transfers to peers, in the configured order.
-    pub sending: Vec<Option<StateProgress>>,
+    pub sending: Vec<Option<TransferProgress>>,
     /// The state transfer to this node.
-    pub incoming: Option<StateProgress>,
+    pub incoming: Option<TransferProgress>,
     /// Totals of all state transfers since the process started.
-    pub moved: StateTotals,
+    pub moved: TransferTotals,
 }
 
 impl NodeHandle {
@@ -285,17 +285,17 @@ impl NodeHandle {
         let _ = self.shared.commands.send(Command::SendFailed { link, rejection });
     }
 
-    /// Passes on a peer's answer to a piece of this node's state.
-    pub fn state_answered(&self, link: LinkId, answer: PushAnswer, taken: bool) {
-        let _ = self.shared.commands.send(Command::StateAnswered { link, answer, taken });
+    /// Passes on a peer's answer to a chunk of this node's state.
+    pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, taken: bool) {
+        let _ = self.shared.commands.send(Command::ChunkAnswered { link, answer, taken });
     }
 
     /// Sets the progress of this node's state transfer to a peer; `None` if there is none.
-    pub fn sending_state(&self, link: LinkId, progress: Option<StateProgress>) {
+    pub fn sending_state(&self, link: LinkId, progress: Option<TransferProgress>) {
         self.shared.transfers.set_sending(link.0, progress);
     }
 
-    /// Counts a piece of this node's state that a peer took.
+    /// Counts a chunk of this node's state that a peer took.
     pub fn state_sent(&self, keys: u64, bytes: u64) {
         self.shared.transfers.note_sent(keys, bytes);
     }
@@ -310,15 +310,15 @@ impl NodeHandle {
         self.shared.storage.hold_log()
     }
 
-    /// Takes a piece of a peer's state, encoded in `bytes`. Returns when the peer may send the next piece; after the
-    /// last one, when the state is adopted. Continues even if the caller stops waiting.
-    pub async fn take_state(&self, piece: StatePiece, bytes: usize) -> Result<StateAnswer, PushError> {
+    /// Takes a chunk of a peer's state, encoded in `bytes`. Returns when the peer may send the next chunk; after the
+    /// last one, when the state is installed. Continues even if the caller stops waiting.
+    pub async fn receive_chunk(&self, chunk: TransferChunk, bytes: usize) -> Result<ChunkAnswer, PushError> {
         let node = self.clone();
-        tokio::spawn(async move { node.take_piece(piece, bytes).await }).await.map_err(|_| PushError::Stopping)?
+        tokio::spawn(async move { node.take_chunk(chunk, bytes).await }).await.map_err(|_| PushError::Stopping)?
     }
 
-    async fn take_piece(self, piece: StatePiece, bytes: usize) -> Result<StateAnswer, PushError> {
-        let push = piece.push.clone();
+    async fn take_chunk(self, chunk: TransferChunk, bytes: usize) -> Result<ChunkAnswer, PushError> {
+        let push = chunk.push.clone();
         let answer = self.push(push.clone()).await?;
         if self.status().view.read_only {
             return Err(Rejection::ReadOnly.into());
@@ -328,19 +328,19 @@ impl NodeHandle {
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.view.borrow().clone();
             let (own, storage) = (shared.members.own, &*shared.storage);
-            shared.state_receiver.take(piece, bytes as u64, own, &view, storage)
+            shared.state_receiver.take(chunk, bytes as u64, own, &view, storage)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
         match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
-            ReceiveStep::Answer(taken) => Ok(StateAnswer { answer, taken }),
+            ReceiveStep::Answer(taken) => Ok(ChunkAnswer { answer, taken }),
             ReceiveStep::Filled(builder, progress) => {
                 let (reply, outcome) = oneshot::channel();
-                let adopt = Command::Adopt { builder, progress, reply };
-                self.shared.commands.send(adopt).map_err(|_| PushError::Stopping)?;
+                let install = Command::Install { builder, progress, reply };
+                self.shared.commands.send(install).map_err(|_| PushError::Stopping)?;
                 let outcome = outcome.await;
-                self.shared.state_receiver.adopted();
+                self.shared.state_receiver.installed();
                 outcome.map_err(|_| PushError::Stopping)?.map_err(failed)?;
-                Ok(StateAnswer { answer: self.push(push).await?, taken: PieceOutcome::All })
+                Ok(ChunkAnswer { answer: self.push(push).await?, taken: ChunkOutcome::All })
             }
         }
     }

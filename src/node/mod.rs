@@ -35,7 +35,7 @@ pub use handle::{ConfiguredMembers, NodeHandle, NodeStatus, NotReached, OriginGa
 pub use history::STEP_MS;
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use peer_reports::{PeerQuestion, PeerReport};
-pub use progress::{StateProgress, StateTotals};
+pub use progress::{TransferProgress, TransferTotals};
 pub use replies::deliver_replies;
 pub use start::{NodeOptions, RunningNode, start};
 

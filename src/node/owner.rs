@@ -12,15 +12,15 @@ use super::committer::Work;
 use super::handle::{AdmittedRequest, Command};
 use super::history::History;
 use super::observer::Observer;
-use super::progress::StateProgress;
+use super::progress::TransferProgress;
 use super::replies::ReplyBatches;
-use super::state_receiver::StateReceiver;
+use super::state_receiver::TransferReceiver;
 use super::trimming::{LOOK_EVERY, Trimming};
 use super::wall_now;
 use crate::causality::{Dot, NodeId};
 use crate::replica::{
-    AcceptedWrite, Adopted, Append, Effect, Input, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    SendOrder, TICK_MS, View, WriteError,
+    AcceptedWrite, Append, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica,
+    RequestId, SendOrder, TICK_MS, View, WriteError,
 };
 use crate::storage::{Damage, StateBuilder, Storage, StorageError};
 
@@ -36,7 +36,7 @@ pub(super) struct Owner {
     pub(super) inbox: Receiver<Command>,
     pub(super) work: Sender<Work>,
     pub(super) history: Arc<History>,
-    pub(super) state_receiver: Arc<StateReceiver>,
+    pub(super) state_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) view: watch::Sender<Arc<View>>,
@@ -51,9 +51,9 @@ pub(super) struct InProgress {
     /// This node's own ops among them, and when the first was staged.
     staged_own: Option<(OpRange, Instant)>,
     committing: bool,
-    /// A peer's state, to be adopted as soon as nothing is staged and the committer is idle.
-    adoption: Option<Adoption>,
-    /// Writes and pushes that arrived during an adoption: their effect depends on the adopted state.
+    /// A peer's state, to be installed as soon as nothing is staged and the committer is idle.
+    installation: Option<Installation>,
+    /// Writes and pushes that arrived during an installation: their effect depends on the installed state.
     held_back: VecDeque<Command>,
     /// The known damage of the store at the last check.
     damage: Damage,
@@ -63,10 +63,10 @@ pub(super) struct InProgress {
     batches: ReplyBatches,
 }
 
-struct Adoption {
+struct Installation {
     /// `None` once the committer has it.
     builder: Option<Box<dyn StateBuilder>>,
-    progress: StateProgress,
+    progress: TransferProgress,
     reply: oneshot::Sender<Result<(), StorageError>>,
 }
 
@@ -101,8 +101,8 @@ impl Owner {
         match command {
             // If a stopping node took more requests, a busy one would never stop. Dropping the command tells the
             // requester that the node is stopping.
-            Command::Write(..) | Command::Push(..) | Command::Adopt { .. } if self.waiting.stopping => {}
-            Command::Write(..) | Command::Push(..) if self.waiting.adoption.is_some() => {
+            Command::Write(..) | Command::Push(..) | Command::Install { .. } if self.waiting.stopping => {}
+            Command::Write(..) | Command::Push(..) if self.waiting.installation.is_some() => {
                 self.waiting.held_back.push_back(command);
             }
             Command::Write(write, waiting) => {
@@ -116,7 +116,7 @@ impl Owner {
                 self.feed(Input::Push { request, push });
             }
             Command::Answered { link, carried, answer } => self.feed(Input::Answered { link, carried, answer }),
-            Command::StateAnswered { link, answer, taken } => self.feed(Input::StateAnswered { link, answer, taken }),
+            Command::ChunkAnswered { link, answer, taken } => self.feed(Input::ChunkAnswered { link, answer, taken }),
             Command::SendFailed { link, rejection } => self.feed(Input::SendFailed { link, rejection }),
             Command::Committed { through, outcome } => self.committed(through, outcome),
             Command::Trimmed { outcome } => {
@@ -128,11 +128,11 @@ impl Owner {
                     Err(_) => {}
                 }
             }
-            // There is no other adoption: no transfer begins before this one is adopted.
-            Command::Adopt { builder, progress, reply } => {
-                self.waiting.adoption = Some(Adoption { builder: Some(builder), progress, reply });
+            // There is no other installation: no transfer begins before this one is installed.
+            Command::Install { builder, progress, reply } => {
+                self.waiting.installation = Some(Installation { builder: Some(builder), progress, reply });
             }
-            Command::Adopted { outcome } => self.adopted(outcome),
+            Command::Installed { outcome } => self.installed(outcome),
             Command::Stop => self.waiting.stopping = true,
         }
     }
@@ -155,22 +155,22 @@ impl Owner {
         }
     }
 
-    fn adopted(&mut self, outcome: Result<Box<Adopted>, StorageError>) {
+    fn installed(&mut self, outcome: Result<Box<InstalledState>, StorageError>) {
         self.waiting.committing = false;
-        let Some(Adoption { progress, reply, .. }) = self.waiting.adoption.take() else { return };
-        let StateProgress { peer, began, keys, bytes, .. } = progress;
+        let Some(Installation { progress, reply, .. }) = self.waiting.installation.take() else { return };
+        let TransferProgress { peer, began, keys, bytes, .. } = progress;
         let outcome = match outcome {
-            Ok(adopted) => {
-                self.history.visible(adopted.checkpoint.position, wall_now());
+            Ok(installed) => {
+                self.history.visible(installed.checkpoint.position, wall_now());
                 // This must come first, because the answers below tell peers whether this node still wants a state.
                 self.note_damage();
-                self.feed(Input::Adopted(adopted));
+                self.feed(Input::Installed(installed));
                 let took_ms = wall_now().0.saturating_sub(began.0);
                 tracing::info!(%peer, keys, bytes, took_ms, "a peer's state was merged into this node's");
                 Ok(())
             }
             Err(error) => {
-                tracing::error!(%peer, %error, "a peer's state could not be adopted");
+                tracing::error!(%peer, %error, "a peer's state could not be installed");
                 Err(error)
             }
         };
@@ -185,7 +185,7 @@ impl Owner {
         if self.waiting.committing {
             return;
         }
-        let Some(work) = self.trim().or_else(|| self.group()).or_else(|| self.adoption()) else { return };
+        let Some(work) = self.trim().or_else(|| self.group()).or_else(|| self.installation()) else { return };
         self.work.send(work).expect("the committer ends only after the owner, which holds this end");
         self.waiting.committing = true;
     }
@@ -245,10 +245,10 @@ impl Owner {
         Some(Work::Commit { appends, checkpoint: self.replica.checkpoint() })
     }
 
-    /// The adoption of a peer's state. It comes last, so that everything staged is durable first.
-    fn adoption(&mut self) -> Option<Work> {
-        let builder = self.waiting.adoption.as_mut()?.builder.take()?;
-        Some(Work::Adopt { builder })
+    /// The installation of a peer's state. It comes last, so that everything staged is durable first.
+    fn installation(&mut self) -> Option<Work> {
+        let builder = self.waiting.installation.as_mut()?.builder.take()?;
+        Some(Work::Install { builder })
     }
 
     fn feed(&mut self, input: Input) {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::handle::NodeHandle;
 use super::lock;
-use super::progress::StateProgress;
+use super::progress::TransferProgress;
 use crate::causality::{Dot, WallMs};
 use crate::format;
 use crate::format::report::{
@@ -98,10 +98,10 @@ impl PeerSlot {
     }
 }
 
-impl From<StateProgress> for TransferReport {
-    fn from(progress: StateProgress) -> Self {
+impl From<TransferProgress> for TransferReport {
+    fn from(progress: TransferProgress) -> Self {
         let left_ms = progress.left_ms(super::wall_now());
-        let StateProgress { peer, began, keys, bytes, all_keys } = progress;
+        let TransferProgress { peer, began, keys, bytes, all_keys } = progress;
         Self { peer: peer.0, began_ms: began.0, keys, bytes, all_keys, left_ms }
     }
 }

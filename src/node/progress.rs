@@ -8,19 +8,19 @@ use crate::causality::{NodeId, WallMs};
 
 /// The progress of one state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateProgress {
+pub struct TransferProgress {
     pub peer: NodeId,
-    /// When the first piece was sent or received.
+    /// When the first chunk was sent or received.
     pub began: WallMs,
     /// The keys transferred so far.
     pub keys: u64,
-    /// The bytes of their pieces.
+    /// The bytes of their chunks.
     pub bytes: u64,
     /// About how many keys the whole state has.
     pub all_keys: u64,
 }
 
-impl StateProgress {
+impl TransferProgress {
     /// The estimated remaining time in milliseconds; `None` before the first key.
     pub fn left_ms(&self, now: WallMs) -> Option<u64> {
         let spent = now.0.saturating_sub(self.began.0);
@@ -31,14 +31,14 @@ impl StateProgress {
 
 /// Totals of all state transfers in this run, completed or not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StateTotals {
-    /// Keys of pieces that peers took.
+pub struct TransferTotals {
+    /// Keys of chunks that peers took.
     pub sent_keys: u64,
-    /// Bytes of these pieces.
+    /// Bytes of these chunks.
     pub sent_bytes: u64,
-    /// Keys of pieces that this node took.
+    /// Keys of chunks that this node took.
     pub received_keys: u64,
-    /// Bytes of these pieces.
+    /// Bytes of these chunks.
     pub received_bytes: u64,
 }
 
@@ -46,8 +46,8 @@ pub struct StateTotals {
 #[derive(Debug)]
 pub(super) struct Transfers {
     /// To each peer, in the configured order.
-    sending: Mutex<Vec<Option<StateProgress>>>,
-    incoming: Mutex<Option<StateProgress>>,
+    sending: Mutex<Vec<Option<TransferProgress>>>,
+    incoming: Mutex<Option<TransferProgress>>,
     /// Whether `incoming` is set. Every read checks this, so it needs no lock.
     is_receiving_state: AtomicBool,
     sent: TransferCounter,
@@ -78,13 +78,13 @@ impl Transfers {
         }
     }
 
-    pub(super) fn set_sending(&self, place: usize, progress: Option<StateProgress>) {
+    pub(super) fn set_sending(&self, place: usize, progress: Option<TransferProgress>) {
         if let Some(slot) = lock(&self.sending).get_mut(place) {
             *slot = progress;
         }
     }
 
-    pub(super) fn set_incoming(&self, progress: Option<StateProgress>) {
+    pub(super) fn set_incoming(&self, progress: Option<TransferProgress>) {
         let mut incoming = lock(&self.incoming);
         self.is_receiving_state.store(progress.is_some(), Ordering::Release);
         *incoming = progress;
@@ -102,9 +102,9 @@ impl Transfers {
         self.received.add(keys, bytes);
     }
 
-    pub(super) fn totals(&self) -> StateTotals {
+    pub(super) fn totals(&self) -> TransferTotals {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        StateTotals {
+        TransferTotals {
             sent_keys: read(&self.sent.keys),
             sent_bytes: read(&self.sent.bytes),
             received_keys: read(&self.received.keys),
@@ -112,11 +112,11 @@ impl Transfers {
         }
     }
 
-    pub(super) fn sending(&self) -> Vec<Option<StateProgress>> {
+    pub(super) fn sending(&self) -> Vec<Option<TransferProgress>> {
         lock(&self.sending).clone()
     }
 
-    pub(super) fn incoming(&self) -> Option<StateProgress> {
+    pub(super) fn incoming(&self) -> Option<TransferProgress> {
         *lock(&self.incoming)
     }
 }

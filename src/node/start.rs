@@ -17,7 +17,7 @@ use super::observer::Observer;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_QUESTIONS, PeerQuestion, PeerReports};
 use super::progress::Transfers;
-use super::state_receiver::StateReceiver;
+use super::state_receiver::TransferReceiver;
 use super::trimming::Trimming;
 use super::wall_now;
 use crate::causality::{MAX_INCARNATIONS, NodeId};
@@ -41,7 +41,7 @@ pub struct RunningNode {
     /// The interface for other modules.
     pub handle: NodeHandle,
     /// What to send to each peer, in the order of `ReplicaOptions::peers`. A peer has one order at a time, which must
-    /// end with a call of `NodeHandle::answered`, `state_answered` or `send_failed`.
+    /// end with a call of `NodeHandle::answered`, `chunk_answered` or `send_failed`.
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
     /// Questions to each peer, in the same order. Answer each, or drop it if there is no answer.
     pub questions: Vec<mpsc::Receiver<PeerQuestion>>,
@@ -82,7 +82,7 @@ pub fn start(
     let (work, committer_inbox) = channel();
     let (ended_sender, ended) = oneshot::channel();
     let transfers = Arc::new(Transfers::new(orders.len()));
-    let state_receiver = Arc::new(StateReceiver::new(transfers.clone()));
+    let state_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
 
     let committer = Committer {
         storage: storage.clone(),

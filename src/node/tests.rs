@@ -98,8 +98,8 @@ impl Storage for Gated {
         self.inner.damage()
     }
 
-    fn adopt(&self, builder: Box<dyn StateBuilder>) -> Result<Adopted, StorageError> {
-        self.inner.adopt(builder)
+    fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError> {
+        self.inner.install(builder)
     }
 
     fn log_id(&self) -> LogId {

@@ -15,8 +15,8 @@ use super::failure::PushFailure;
 use crate::format::message;
 use crate::security::auth;
 
-/// How much of a push the connection gets at a time. Each piece that it takes is progress.
-const PIECE_BYTES: usize = 64 << 10;
+/// How much of a push the connection gets at a time. Each chunk that it takes is progress.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The largest answer. Answers contain version vectors, with tens of bytes per entry.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
@@ -48,7 +48,7 @@ impl PeerConnection<'_> {
         let failed = |error| PushFailure::of_request(error, self.connect_timeout);
         let request = self.client.post(format!("{}{path}", self.url)).header(auth::HEADER, proof);
         let request = request.header(CONTENT_TYPE, message::CONTENT_TYPE).header(CONTENT_LENGTH, body.len());
-        let response = request.body(in_pieces(body, self.progress.clone())).send().await.map_err(failed)?;
+        let response = request.body(in_chunks(body, self.progress.clone())).send().await.map_err(failed)?;
         self.progress.note();
         let (status, headers) = (response.status(), response.headers());
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
@@ -59,12 +59,12 @@ impl PeerConnection<'_> {
 
     async fn read(&self, mut response: Response) -> Result<Vec<u8>, PushFailure> {
         let mut body = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(PushFailure::of_answer)? {
+        while let Some(chunk) = response.chunk().await.map_err(PushFailure::of_answer)? {
             self.progress.note();
-            if body.len() + piece.len() > MAX_ANSWER_BYTES {
+            if body.len() + chunk.len() > MAX_ANSWER_BYTES {
                 return Err(PushFailure::AnswerTooLarge(MAX_ANSWER_BYTES));
             }
-            body.extend_from_slice(&piece);
+            body.extend_from_slice(&chunk);
         }
         Ok(body)
     }
@@ -100,15 +100,15 @@ impl PeerReply {
     }
 }
 
-/// The body in pieces, so that it shows whether the connection takes them.
-fn in_pieces(body: Bytes, progress: Arc<LastProgress>) -> Body {
-    if body.len() <= PIECE_BYTES {
+/// The body in chunks, so that it shows whether the connection takes them.
+fn in_chunks(body: Bytes, progress: Arc<LastProgress>) -> Body {
+    if body.len() <= CHUNK_BYTES {
         return Body::from(body);
     }
     Body::wrap_stream(stream::unfold(body, move |mut rest| {
         progress.note();
-        let piece = rest.split_to(rest.len().min(PIECE_BYTES));
-        let next = (!piece.is_empty()).then_some((Ok::<_, std::io::Error>(piece), rest));
+        let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
+        let next = (!chunk.is_empty()).then_some((Ok::<_, std::io::Error>(chunk), rest));
         std::future::ready(next)
     }))
 }

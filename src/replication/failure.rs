@@ -28,7 +28,7 @@ pub(super) enum PushFailure {
     Rejected(Rejection),
     #[error("it takes nothing at the moment: {0}")]
     Unavailable(String),
-    #[error("it does not go on with the state: it has all up to where the piece began, and took nothing")]
+    #[error("it does not go on with the state: it has all up to where the chunk began, and took nothing")]
     NotTaken,
     #[error("it answered {0}: {1}")]
     Unexpected(StatusCode, String),

@@ -174,15 +174,15 @@ pub(super) async fn guard(State(guard): State<PeerGuard>, mut request: Request, 
 
 /// The same body, but if it is not the one that was signed, it ends with an error and sets `is_altered`.
 fn checked(body: Body, from: &VerifiedHead, is_altered: Arc<AtomicBool>) -> Body {
-    let pieces = body.into_data_stream().map(|piece| piece.map_err(io::Error::other));
-    let state = (pieces, Some(from.body_check()), is_altered);
-    Body::from_stream(stream::unfold(state, |(mut pieces, mut check, is_altered)| async move {
-        let piece = match pieces.next().await {
-            Some(Ok(piece)) => {
+    let chunks = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
+    let state = (chunks, Some(from.body_check()), is_altered);
+    Body::from_stream(stream::unfold(state, |(mut chunks, mut check, is_altered)| async move {
+        let chunk = match chunks.next().await {
+            Some(Ok(chunk)) => {
                 if let Some(check) = &mut check {
-                    check.update(&piece);
+                    check.update(&chunk);
                 }
-                Ok(piece)
+                Ok(chunk)
             }
             Some(Err(error)) => {
                 check = None;
@@ -194,7 +194,7 @@ fn checked(body: Body, from: &VerifiedHead, is_altered: Arc<AtomicBool>) -> Body
                 Err(io::Error::other("it is not the one that was signed"))
             }
         };
-        Some((piece, (pieces, check, is_altered)))
+        Some((chunk, (chunks, check, is_altered)))
     }))
 }
 

@@ -1,13 +1,13 @@
 //! Peers: how ops get from node to node, over HTTP/1.1.
 //!
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
-//! `POST /replication/v1/state` ([`STATE_CALL`]) takes pieces of a state transfer, and
+//! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer, and
 //! `POST /replication/v1/facts` ([`FACTS_CALL`]) returns the node report. If the cluster has a secret, calls are signed
 //! ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that signatures
-//! need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or piece at a time, and
+//! need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at a time, and
 //! reports how each went. docs/protocol.md describes the messages.
 //!
-//! Promises: every order is followed by exactly one `answered`, `state_answered` or `send_failed`, in bounded time
+//! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
 //! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.
 //! Ops are sent only to the peer's own address. Memory is bounded on both sides. This module must not decide what to
 //! send or when to retry: the replica does.
@@ -50,8 +50,8 @@ use transport::Transport;
 /// The path of the call that carries ops.
 pub const CALL: &str = "/replication/v1/push";
 
-/// The path of the call that carries a piece of a state transfer.
-pub const STATE_CALL: &str = "/replication/v1/state";
+/// The path of the call that carries a chunk of a state transfer.
+pub const TRANSFER_CALL: &str = "/replication/v1/state";
 
 /// The path of the call that asks for a node report.
 pub const FACTS_CALL: &str = "/replication/v1/facts";
@@ -70,9 +70,9 @@ pub struct SenderOptions {
     /// `progress_timeout`, so a cut is noticed soon. A peer with a slow disk still acknowledges data and gets the
     /// longer time.
     pub unacknowledged_timeout: Duration,
-    /// How long a peer may take to answer the last piece of a state, because it adopts the state first.
-    pub adopt_timeout: Duration,
-    /// How much one push, or piece of a state, carries. After one that stalled, smaller ones follow until they get
+    /// How long a peer may take to answer the last chunk of a state, because it installs the state first.
+    pub install_timeout: Duration,
+    /// How much one push, or chunk of a state, carries. After one that stalled, smaller ones follow until they get
     /// through.
     pub batch: BatchLimit,
     /// The most bytes per second of a state transfer to one peer; `None`: no limit.
@@ -89,7 +89,7 @@ impl Default for SenderOptions {
             connect_timeout: Duration::from_millis(400),
             progress_timeout: Duration::from_secs(2),
             unacknowledged_timeout: Duration::from_secs(1),
-            adopt_timeout: Duration::from_secs(60),
+            install_timeout: Duration::from_secs(60),
             batch: BatchLimit { ops: 4096, bytes: 1 << 20 },
             state_bytes_per_second: NonZeroU64::new(64 << 20),
             keys: SharedKeyring::default(),

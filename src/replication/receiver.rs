@@ -1,4 +1,4 @@
-//! The replication endpoint: takes pushes and pieces of state transfers.
+//! The replication endpoint: takes pushes and chunks of state transfers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::guard::{self, GuardMetrics, PeerGuard};
 use super::questions::{self, QuestionQueue};
 use super::versions::VersionRefusals;
-use super::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
+use super::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
 use crate::format::state;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
@@ -30,10 +30,10 @@ use crate::security::auth::SharedKeyring;
 /// get through.
 const MAX_PUSH_BYTES: usize = 64 << 20;
 
-/// The largest piece of a state. A piece has at least one key, with all its siblings.
-const MAX_PIECE_BYTES: usize = MAX_ALL_BYTES;
+/// The largest chunk of a state. A chunk has at least one key, with all its siblings.
+const MAX_CHUNK_BYTES: usize = MAX_ALL_BYTES;
 
-/// Limit for all pushes and pieces together, from when they are read until they are answered. The next one waits for
+/// Limit for all pushes and chunks together, from when they are read until they are answered. The next one waits for
 /// room.
 const MAX_ALL_BYTES: usize = 2 * MAX_PUSH_BYTES;
 
@@ -67,7 +67,7 @@ pub struct EndpointOptions {
 pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
     let room = Arc::new(Semaphore::new(MAX_ALL_BYTES / ROOM_UNIT_BYTES));
     let facts = Router::new().route(FACTS_CALL, post(questions::answer)).with_state(QuestionQueue::new(node.clone()));
-    let calls = Router::new().route(CALL, post(push)).route(STATE_CALL, post(piece));
+    let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
     let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(facts);
     let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
@@ -81,8 +81,8 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Response {
     }
 }
 
-async fn piece(State(endpoint): State<Endpoint>, request: Request) -> Response {
-    match endpoint.take_piece(request).await {
+async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Response {
+    match endpoint.take_chunk(request).await {
         Ok(answer) => (ours(), answer).into_response(),
         Err(refusal) => refusal.into_response(),
     }
@@ -98,12 +98,12 @@ impl Endpoint {
         Ok(message::encode_answer(&answer))
     }
 
-    async fn take_piece(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), MAX_PIECE_BYTES)?;
+    async fn take_chunk(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
+        let length = check(request.headers(), MAX_CHUNK_BYTES)?;
         let _room = self.room(length).await?;
         let body = read(request.into_body(), length).await?;
-        let piece = decode(body, state::decode_piece).await?.inspect_err(|error| self.refused.note(error))?;
-        let answer = self.node.take_state(piece, length).await?;
+        let chunk = decode(body, state::decode_chunk).await?.inspect_err(|error| self.refused.note(error))?;
+        let answer = self.node.receive_chunk(chunk, length).await?;
         Ok(state::encode_answer(&answer))
     }
 
@@ -116,7 +116,7 @@ impl Endpoint {
     }
 }
 
-/// Why a push or piece was refused. Nothing changed, unless the node was stopping.
+/// Why a push or chunk was refused. Nothing changed, unless the node was stopping.
 enum PushRefusal {
     Rejected(Rejection),
     /// Try again later.
@@ -195,18 +195,18 @@ fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, PushRefusal> {
 /// Reads a body of a known length. Gives up if no more of it arrives: the network may have been cut.
 async fn read(body: Body, length: usize) -> Result<Vec<u8>, PushRefusal> {
     let incomplete = |why: String| PushRefusal::Bad(StatusCode::BAD_REQUEST, format!("it is incomplete: {why}"));
-    let mut pieces = body.into_data_stream();
+    let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
     loop {
-        match timeout(PATIENCE, pieces.next()).await {
+        match timeout(PATIENCE, chunks.next()).await {
             Err(_) => return Err(PushRefusal::Bad(StatusCode::REQUEST_TIMEOUT, "the rest did not come".to_owned())),
             Ok(Some(Err(error))) => return Err(incomplete(error.to_string())),
-            Ok(Some(Ok(piece))) if bytes.is_empty() => {
+            Ok(Some(Ok(chunk))) if bytes.is_empty() => {
                 // Memory is reserved only when the first bytes arrive: a length alone is cheap to claim.
                 bytes.reserve_exact(length);
-                bytes.extend_from_slice(&piece);
+                bytes.extend_from_slice(&chunk);
             }
-            Ok(Some(Ok(piece))) => bytes.extend_from_slice(&piece),
+            Ok(Some(Ok(chunk))) => bytes.extend_from_slice(&chunk),
             Ok(None) => return Ok(bytes),
         }
     }

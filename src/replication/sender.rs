@@ -10,12 +10,12 @@ use tracing::{Instrument, Span};
 
 use super::SenderOptions;
 use super::failure::PushFailure;
-use super::state_sender::{self, EncodedPiece, MAX_IDLE, StateSender, TransferPace};
+use super::state_sender::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
 use super::transport::Transport;
 use crate::causality::{Dot, NodeId, Origin};
 use crate::format::message;
-use crate::format::state::{PieceOutcome, StateAnswer};
-use crate::node::{NodeHandle, Observer, PushAttempt, StateProgress};
+use crate::format::state::{ChunkAnswer, ChunkOutcome};
+use crate::node::{NodeHandle, Observer, PushAttempt, TransferProgress};
 use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
 use crate::storage::{BatchLimit, StorageError};
 
@@ -33,7 +33,7 @@ pub(super) struct Sender {
     /// ever.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
-    transfer: Option<StateSender>,
+    transfer: Option<TransferSender>,
     pace: TransferPace,
     /// Whether it was logged that the peer can't take a state.
     is_refusal_logged: bool,
@@ -83,7 +83,7 @@ impl Sender {
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
             self.give_up("another node is there now");
-        } else if transfer.is_some_and(StateSender::is_stuck) {
+        } else if transfer.is_some_and(TransferSender::is_stuck) {
             self.give_up("it has not come any farther for long");
         } else if !order.state && transfer.is_some_and(|transfer| self.is_over(transfer, &order)) {
             // End it now, because the log can't be trimmed while it is open.
@@ -91,26 +91,26 @@ impl Sender {
         }
         match order.push.to {
             // A peer that said what it lacks also said its id.
-            Some(peer) if order.state && self.waits_its_turn().await => self.piece(peer, order).await,
+            Some(peer) if order.state && self.waits_its_turn().await => self.chunk(peer, order).await,
             _ => self.push(order).await,
         }
     }
 
     /// Whether the peer no longer needs the state transfer, even if another node supplied the state.
-    fn is_over(&self, transfer: &StateSender, order: &SendOrder) -> bool {
+    fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.status().view;
         gets_ops || view.links.get(self.link.0).is_some_and(|link| view.has(link, transfer.vector()))
     }
 
-    /// Waits until the next piece may be sent, but not for long. Returns `false` if it still may not.
+    /// Waits until the next chunk may be sent, but not for long. Returns `false` if it still may not.
     async fn waits_its_turn(&self) -> bool {
         let (until, is_turn) = self.pace.turn(Instant::now());
         sleep_until(until).await;
         is_turn
     }
 
-    /// Sends a push, with or without ops. If a piece may not be sent yet, a push without ops goes instead.
+    /// Sends a push, with or without ops. If a chunk may not be sent yet, a push without ops goes instead.
     async fn push(&mut self, order: SendOrder) {
         let SendOrder { push, ops: wanted, probe, state, .. } = order;
         let expected = push.to;
@@ -134,50 +134,50 @@ impl Sender {
         }
     }
 
-    /// Sends the next piece of this node's state.
-    async fn piece(&mut self, peer: NodeId, order: SendOrder) {
+    /// Sends the next chunk of this node's state.
+    async fn chunk(&mut self, peer: NodeId, order: SendOrder) {
         let span = self.transfer.as_ref().map_or_else(|| state_sender::span(peer), |transfer| transfer.span().clone());
-        let outcome = self.try_piece(peer, order.push, &span).instrument(span.clone()).await;
+        let outcome = self.try_chunk(peer, order.push, &span).instrument(span.clone()).await;
         let (about, answer) = match &outcome {
-            Ok(StateAnswer { answer, .. }) => (Vec::new(), Ok(answer)),
+            Ok(ChunkAnswer { answer, .. }) => (Vec::new(), Ok(answer)),
             Err(failure) => (order.ops, Err(failure)),
         };
         self.tell(Some(peer), about, answer, Span::none());
         match outcome {
-            Ok(StateAnswer { answer, taken }) => {
-                self.handle.state_answered(self.link, answer, !matches!(taken, PieceOutcome::Busy { .. }));
+            Ok(ChunkAnswer { answer, taken }) => {
+                self.handle.chunk_answered(self.link, answer, !matches!(taken, ChunkOutcome::Busy { .. }));
             }
             Err(failure) => self.handle.send_failed(self.link, failure.rejection()),
         }
     }
 
-    async fn try_piece(&mut self, peer: NodeId, push: Push, span: &Span) -> Result<StateAnswer, PushFailure> {
+    async fn try_chunk(&mut self, peer: NodeId, push: Push, span: &Span) -> Result<ChunkAnswer, PushFailure> {
         let transfer = match self.transfer.take() {
             Some(transfer) => transfer,
-            None => StateSender::begin(&self.handle, peer, span.clone()).await?,
+            None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
         };
-        let piece = transfer.next(push, self.pace.piece_bytes(self.limit.bytes)).await;
+        let chunk = transfer.next(push, self.pace.chunk_bytes(self.limit.bytes)).await;
         self.handle.sending_state(self.link, Some(transfer.progress()));
         self.transfer = Some(transfer);
-        let piece = piece?;
-        let outcome = self.transport.piece(piece.body.clone(), piece.is_last).await;
-        self.pace.sent(piece.body.len(), Instant::now());
+        let chunk = chunk?;
+        let outcome = self.transport.chunk(chunk.body.clone(), chunk.is_last).await;
+        self.pace.sent(chunk.body.len(), Instant::now());
         self.adapt(outcome.as_ref().err());
         self.note_refusal(outcome.as_ref().err());
         let answer = outcome?;
-        self.went_over(&piece, &answer.taken)?;
+        self.went_over(&chunk, &answer.taken)?;
         Ok(answer)
     }
-    /// Handles the peer's answer to a piece.
-    fn went_over(&mut self, piece: &EncodedPiece, taken: &PieceOutcome) -> Result<(), PushFailure> {
+    /// Handles the peer's answer to a chunk.
+    fn went_over(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
         let peer = transfer.peer();
         let is_first = transfer.progress().bytes == 0;
-        let has_moved = transfer.goes_on(piece, taken, next_turn);
-        if let PieceOutcome::Busy { with } = taken {
+        let has_moved = transfer.goes_on(chunk, taken, next_turn);
+        if let ChunkOutcome::Busy { with } = taken {
             tracing::debug!(%peer, %with, "the peer is busy with a state");
-            // If `with` is this node, the peer may still be working on this piece, whose answer got lost.
+            // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
             if *with != self.handle.members().own {
                 self.forget();
             }
@@ -186,16 +186,16 @@ impl Sender {
         if !has_moved {
             return Err(PushFailure::NotTaken);
         }
-        self.handle.state_sent(piece.keys, piece.body.len() as u64);
-        let StateProgress { keys, bytes, all_keys, .. } = transfer.progress();
-        if is_first && (piece.is_last || *taken != PieceOutcome::All) {
+        self.handle.state_sent(chunk.keys, chunk.body.len() as u64);
+        let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress();
+        if is_first && (chunk.is_last || *taken != ChunkOutcome::All) {
             tracing::info!(
                 %peer,
                 keys = all_keys,
                 "node{peer} lacks ops that the log does not have any more: sending it this node's whole state, about {all_keys} keys"
             );
         }
-        if *taken == PieceOutcome::All {
+        if *taken == ChunkOutcome::All {
             let seconds = transfer.seconds();
             tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
             self.forget();
@@ -208,7 +208,7 @@ impl Sender {
     /// Ends the transfer before the peer has the whole state.
     fn give_up(&mut self, why: &str) {
         let Some(transfer) = &self.transfer else { return };
-        let (peer, StateProgress { keys, bytes, .. }) = (transfer.peer(), transfer.progress());
+        let (peer, TransferProgress { keys, bytes, .. }) = (transfer.peer(), transfer.progress());
         let _entered = transfer.span().record("causeway.given_up", why).clone().entered();
         tracing::info!(%peer, keys, bytes, why, "the transfer of this node's state to node{peer} is given up: {why}");
         self.forget();
@@ -252,7 +252,7 @@ impl Sender {
         read.await.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error.to_string())), Span::none()))
     }
 
-    /// Adapts the batch limit to how the last push or piece went.
+    /// Adapts the batch limit to how the last push or chunk went.
     fn adapt(&mut self, failure: Option<&PushFailure>) {
         let BatchLimit { ops, bytes } = self.limit;
         match failure {

@@ -1,7 +1,7 @@
 //! State transfer, sending side: this node's state at one instant, and how much of it the peer has.
 //!
 //! Promises: while the transfer lives, the log keeps all ops since that instant, so that the peer can get them
-//! afterwards. Threads that serve requests don't read pieces. The transfer continues from where the peer last said it
+//! afterwards. Threads that serve requests don't read chunks. The transfer continues from where the peer last said it
 //! is, so cuts and restarts leave nothing out. This module must not decide when to transfer a state: the replica does.
 
 use std::num::NonZeroU64;
@@ -15,36 +15,36 @@ use tracing::{Span, info_span};
 
 use super::failure::PushFailure;
 use crate::causality::{NodeId, VersionVector, WallMs};
-use crate::format::state::{self, PieceOutcome, StateHead};
-use crate::node::{NodeHandle, StateProgress, wall_now};
+use crate::format::state::{self, ChunkOutcome, StateHead};
+use crate::node::{NodeHandle, TransferProgress, wall_now};
 use crate::replica::{Key, Push, View};
 use crate::storage::{BatchLimit, LogHold, Snapshot, StorageError};
 
 /// A transfer without an order for this long is given up.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 
-/// A transfer without progress for this long is given up. The last piece may take almost as long, because the peer
-/// adopts the state first. It keeps ops in the log, which would grow without end for a peer that answers but takes
+/// A transfer without progress for this long is given up. The last chunk may take almost as long, because the peer
+/// installs the state first. It keeps ops in the log, which would grow without end for a peer that answers but takes
 /// nothing.
 const MAX_STUCK: Duration = Duration::from_secs(120);
 
 /// How long the newest commit may take to be published.
 const PUBLISHED: Duration = Duration::from_secs(2);
 
-/// The most keys in one piece.
+/// The most keys in one chunk.
 const MAX_KEYS: usize = 1 << 16;
 
-/// How long an order may wait for its turn, and how long sending one piece takes at the configured rate. Longer waits
+/// How long an order may wait for its turn, and how long sending one chunk takes at the configured rate. Longer waits
 /// would leave the peer's last statement outdated.
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
-pub(super) struct StateSender {
+pub(super) struct TransferSender {
     id: u64,
     snapshot: Arc<dyn Snapshot>,
     head: Arc<StateHead>,
-    /// The next piece begins behind this key.
+    /// The next chunk begins behind this key.
     after: Option<Key>,
-    progress: StateProgress,
+    progress: TransferProgress,
     began: Instant,
     /// Since when the transfer could have made progress, but has not.
     waits_since: Instant,
@@ -66,7 +66,7 @@ pub(super) fn span(peer: NodeId) -> Span {
     )
 }
 
-impl Drop for StateSender {
+impl Drop for TransferSender {
     fn drop(&mut self) {
         self.span
             .record("causeway.keys", self.progress.keys as i64)
@@ -74,14 +74,14 @@ impl Drop for StateSender {
     }
 }
 
-pub(super) struct EncodedPiece {
+pub(super) struct EncodedChunk {
     pub(super) body: Bytes,
     pub(super) is_last: bool,
     pub(super) keys: u64,
     after: Option<Key>,
 }
 
-impl StateSender {
+impl TransferSender {
     /// Begins a transfer of the present state. Dropping it ends the transfer and its span.
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
@@ -96,7 +96,7 @@ impl StateSender {
         let keys = view.totals.keys;
         let ancestry = (*view.ancestry).clone();
         let head = Arc::new(StateHead { vector: snapshot.vector().clone(), ancestry, keys });
-        let progress = StateProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: keys };
+        let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: keys };
         let now = Instant::now();
         let id = name(progress.began);
         Ok(Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold })
@@ -115,7 +115,7 @@ impl StateSender {
         &self.head.vector
     }
 
-    pub(super) fn progress(&self) -> StateProgress {
+    pub(super) fn progress(&self) -> TransferProgress {
         self.progress
     }
 
@@ -127,44 +127,44 @@ impl StateSender {
         self.waits_since.elapsed() >= MAX_STUCK
     }
 
-    /// Reads the next piece, of about `bytes`.
-    pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedPiece, PushFailure> {
+    /// Reads the next chunk, of about `bytes`.
+    pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
         let (id, snapshot, head, after) = (self.id, self.snapshot.clone(), self.head.clone(), self.after.clone());
         let read = tokio::task::spawn_blocking(move || {
-            let found = snapshot.piece(after.as_deref(), BatchLimit { ops: MAX_KEYS, bytes })?;
+            let found = snapshot.chunk(after.as_deref(), BatchLimit { ops: MAX_KEYS, bytes })?;
             let head = after.is_none().then_some(&*head);
-            let body = state::encode_piece(&push, id, after.as_deref(), head, &found.keys, found.is_last);
-            Ok(EncodedPiece { body: body.into(), is_last: found.is_last, after, keys: found.keys.len() as u64 })
+            let body = state::encode_chunk(&push, id, after.as_deref(), head, &found.keys, found.is_last);
+            Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: found.keys.len() as u64 })
         });
         read.await.map_err(|error| PushFailure::Unreadable(error.to_string()))?.map_err(unreadable)
     }
 
-    /// Continues from where the peer is after it got `piece`. Returns whether that is progress. The next piece can't be
+    /// Continues from where the peer is after it got `chunk`. Returns whether that is progress. The next chunk can't be
     /// sent before `next_turn`, so the time without progress counts from then.
-    pub(super) fn goes_on(&mut self, piece: &EncodedPiece, taken: &PieceOutcome, next_turn: Instant) -> bool {
-        let has_moved = self.takes_up(piece, taken);
+    pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome, next_turn: Instant) -> bool {
+        let has_moved = self.takes_up(chunk, taken);
         if has_moved {
             self.waits_since = next_turn;
         }
         has_moved
     }
 
-    fn takes_up(&mut self, piece: &EncodedPiece, taken: &PieceOutcome) -> bool {
-        if !matches!(taken, PieceOutcome::Busy { .. }) {
-            self.progress.bytes += piece.body.len() as u64;
+    fn takes_up(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> bool {
+        if !matches!(taken, ChunkOutcome::Busy { .. }) {
+            self.progress.bytes += chunk.body.len() as u64;
         }
         match taken {
-            PieceOutcome::Busy { .. } => false,
-            PieceOutcome::All => {
-                self.progress.keys += piece.keys;
+            ChunkOutcome::Busy { .. } => false,
+            ChunkOutcome::All => {
+                self.progress.keys += chunk.keys;
                 true
             }
-            PieceOutcome::UpTo(key) => {
-                let has_moved = *key != piece.after;
+            ChunkOutcome::UpTo(key) => {
+                let has_moved = *key != chunk.after;
                 self.progress.keys = match key {
                     // The peer lost what it had, and begins again.
                     None => 0,
-                    Some(key) if Some(key) > piece.after.as_ref() => self.progress.keys + piece.keys,
+                    Some(key) if Some(key) > chunk.after.as_ref() => self.progress.keys + chunk.keys,
                     Some(_) => self.progress.keys,
                 };
                 self.after.clone_from(key);
@@ -185,10 +185,10 @@ fn unreadable(error: StorageError) -> PushFailure {
     PushFailure::Unreadable(error.to_string())
 }
 
-/// Limits how fast pieces follow each other.
+/// Limits how fast chunks follow each other.
 pub(super) struct TransferPace {
     bytes_per_second: Option<NonZeroU64>,
-    /// When the next piece may be sent.
+    /// When the next chunk may be sent.
     next: Instant,
 }
 
@@ -197,20 +197,20 @@ impl TransferPace {
         Self { bytes_per_second, next: Instant::now() }
     }
 
-    /// The size of the next piece: at most `most`, and no more than the rate allows in [`MAX_WAIT`].
-    pub(super) fn piece_bytes(&self, most: usize) -> usize {
+    /// The size of the next chunk: at most `most`, and no more than the rate allows in [`MAX_WAIT`].
+    pub(super) fn chunk_bytes(&self, most: usize) -> usize {
         let Some(rate) = self.bytes_per_second else { return most };
         let worth = u128::from(rate.get()) * MAX_WAIT.as_millis() / 1_000;
         most.min(usize::try_from(worth).unwrap_or(most)).max(1)
     }
 
-    /// Until when to wait for the next piece, [`MAX_WAIT`] at most, and whether it may be sent then.
+    /// Until when to wait for the next chunk, [`MAX_WAIT`] at most, and whether it may be sent then.
     pub(super) fn turn(&self, now: Instant) -> (Instant, bool) {
         let patience = now + MAX_WAIT;
         (self.next.min(patience), self.next <= patience)
     }
 
-    /// When the next piece may be sent, `now` at the earliest.
+    /// When the next chunk may be sent, `now` at the earliest.
     pub(super) fn next_turn(&self, now: Instant) -> Instant {
         self.next.max(now)
     }
@@ -229,34 +229,34 @@ mod tests {
     const QUARTER: Duration = Duration::from_millis(250);
 
     #[test]
-    fn pieces_go_out_at_the_configured_pace_and_no_order_waits_for_long() {
+    fn chunks_go_out_at_the_configured_pace_and_no_order_waits_for_long() {
         let mut pace = TransferPace::new(NonZeroU64::new(100_000));
         let mut now = Instant::now();
-        let piece = pace.piece_bytes(1 << 20);
-        assert_eq!(piece, 25_000, "a quarter of a second");
+        let chunk = pace.chunk_bytes(1 << 20);
+        assert_eq!(chunk, 25_000, "a quarter of a second");
         assert!(pace.turn(now).0 <= now, "the first does not wait");
-        pace.sent(piece, now);
+        pace.sent(chunk, now);
         for _ in 0..8 {
             assert_eq!(pace.turn(now), (now + QUARTER, true));
             now += QUARTER;
-            pace.sent(piece, now);
+            pace.sent(chunk, now);
         }
         now += QUARTER;
-        // One key that is larger than a piece.
+        // One key that is larger than a chunk.
         pace.sent(60_000, now);
         assert_eq!(pace.turn(now), (now + QUARTER, false));
         assert_eq!(pace.turn(now + QUARTER), (now + 2 * QUARTER, false));
         assert_eq!(pace.turn(now + 2 * QUARTER), (now + Duration::from_millis(600), true));
         // Unused bandwidth is not saved up.
         now += Duration::from_secs(60);
-        pace.sent(piece, now);
+        pace.sent(chunk, now);
         assert_eq!(pace.turn(now), (now + QUARTER, true));
     }
 
     #[test]
     fn without_a_limit_nothing_waits() {
         let mut pace = TransferPace::new(None);
-        assert_eq!(pace.piece_bytes(1 << 20), 1 << 20);
+        assert_eq!(pace.chunk_bytes(1 << 20), 1 << 20);
         pace.sent(usize::MAX, Instant::now());
         let now = Instant::now();
         assert!(pace.turn(now).0 <= now && pace.turn(now).1);

@@ -13,7 +13,7 @@ use super::transport::Transport;
 use super::*;
 use crate::causality::{NodeId, VersionVector};
 use crate::format::message;
-use crate::format::state::{self, PieceOutcome, StateAnswer};
+use crate::format::state::{self, ChunkAnswer, ChunkOutcome};
 use crate::replica::{Protocol, PushAnswer, Rejection, Statement};
 use crate::security::auth::{Keyring, Secrets, SharedKeyring};
 
@@ -161,14 +161,14 @@ async fn a_peer_of_a_version_without_state_transfer_is_told_from_one_that_is_not
         assert!(request[..read].starts_with(b"POST /replication/v1/state HTTP/1.1\r\n"));
         connection.write_all(&response("404 Not Found", "application/problem+json", b"{}")).await.unwrap();
     });
-    let failure = transport(&url).piece(b"piece".to_vec().into(), false).await.unwrap_err();
+    let failure = transport(&url).chunk(b"chunk".to_vec().into(), false).await.unwrap_err();
     assert_eq!(failure.error_type(), "takes-no-state");
     assert!(failure.to_string().contains("upgrade it"), "{failure}");
 }
 
 #[tokio::test]
-async fn the_last_piece_may_be_answered_late() {
-    let answer = StateAnswer { answer: an_answer(), taken: PieceOutcome::All };
+async fn the_last_chunk_may_be_answered_late() {
+    let answer = ChunkAnswer { answer: an_answer(), taken: ChunkOutcome::All };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let late = response("200 OK", message::CONTENT_TYPE, &state::encode_answer(&answer));
@@ -180,7 +180,7 @@ async fn the_last_piece_may_be_answered_late() {
         connection.write_all(&late).await.unwrap();
         sleep(PROGRESS_TIMEOUT * 8).await;
     });
-    assert_eq!(transport(&url).piece(b"piece".to_vec().into(), true).await.unwrap(), answer);
+    assert_eq!(transport(&url).chunk(b"chunk".to_vec().into(), true).await.unwrap(), answer);
 }
 
 #[tokio::test]
@@ -225,9 +225,9 @@ const BUFFERED_BYTES: usize = 16 << 20;
 /// hold, at once: the sender can't see that it shrinks.
 async fn take_slowly(mut connection: TcpStream, bytes: usize) {
     let mut left = bytes;
-    let mut piece = vec![0; bytes / 16];
+    let mut chunk = vec![0; bytes / 16];
     while left > 0 {
-        let read = connection.read(&mut piece).await.unwrap();
+        let read = connection.read(&mut chunk).await.unwrap();
         left = left.saturating_sub(read);
         if left > BUFFERED_BYTES {
             sleep(PROGRESS_TIMEOUT / 8).await;

@@ -1,4 +1,4 @@
-//! Sends pushes and pieces of states to one peer, and returns the answer or why there is none.
+//! Sends pushes and chunks of states to one peer, and returns the answer or why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use super::calls::PeerCalls;
 use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
-use super::{CALL, STATE_CALL, SenderOptions};
-use crate::format::state::{self, StateAnswer};
+use super::{CALL, SenderOptions, TRANSFER_CALL};
+use crate::format::state::{self, ChunkAnswer};
 use crate::format::{FormatError, message};
 use crate::replica::PushAnswer;
 
@@ -25,7 +25,7 @@ pub(super) struct Transport {
     url: String,
     calls: PeerCalls,
     progress_timeout: Duration,
-    adopt_timeout: Duration,
+    install_timeout: Duration,
     #[cfg(target_os = "linux")]
     unacknowledged_timeout: Duration,
     connector: Connector,
@@ -40,7 +40,7 @@ impl Transport {
             url: url.to_owned(),
             calls,
             progress_timeout: options.progress_timeout,
-            adopt_timeout: options.adopt_timeout,
+            install_timeout: options.install_timeout,
             #[cfg(target_os = "linux")]
             unacknowledged_timeout: options.unacknowledged_timeout,
             connector,
@@ -53,10 +53,10 @@ impl Transport {
         self.exchange(CALL, body.into(), self.progress_timeout, message::decode_answer).await
     }
 
-    /// Sends one piece of a state and waits for its answer.
-    pub(super) async fn piece(&mut self, body: Bytes, is_last: bool) -> Result<StateAnswer, PushFailure> {
-        let patience = if is_last { self.adopt_timeout } else { self.progress_timeout };
-        match self.exchange(STATE_CALL, body, patience, state::decode_answer).await {
+    /// Sends one chunk of a state and waits for its answer.
+    pub(super) async fn chunk(&mut self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
+        let patience = if is_last { self.install_timeout } else { self.progress_timeout };
+        match self.exchange(TRANSFER_CALL, body, patience, state::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
         }
@@ -90,7 +90,7 @@ impl Transport {
         // A slow peer still acknowledges what it gets; a cut network does not.
         #[cfg(target_os = "linux")]
         let client = client.tcp_user_timeout(self.unacknowledged_timeout);
-        // Keepalive finds a cut while the peer works on its answer, which may take long after a last piece.
+        // Keepalive finds a cut while the peer works on its answer, which may take long after a last chunk.
         let client = client.tcp_keepalive(KEEPALIVE).tcp_keepalive_interval(KEEPALIVE).tcp_keepalive_retries(3);
         client.tcp_nodelay(true).build().map_err(|error| PushFailure::Connect(error.to_string()))
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::{
-    BatchLimit, DiskOptions, DiskStorage, KeyPiece, LogRun, LogSize, MemoryStorage, MergeBase, PeerState, Storage,
+    BatchLimit, DiskOptions, DiskStorage, KeyChunk, LogRun, LogSize, MemoryStorage, MergeBase, PeerState, Storage,
     StoreIdentity, StoredOp,
 };
 use crate::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
@@ -62,9 +62,9 @@ impl Subject for OnDisk {
 }
 
 /// A store on disk in which each commit has its own files.
-struct InPieces(OnDisk);
+struct InChunks(OnDisk);
 
-impl Subject for InPieces {
+impl Subject for InChunks {
     type Store = DiskStorage;
 
     fn new() -> Self {
@@ -360,17 +360,17 @@ fn sibling_dots_are_those_of_the_siblings<S: Subject>() {
 macro_rules! conformance {
     ($($property:ident),* $(,)?) => {
         mod in_memory { $(#[test] fn $property() { super::$property::<super::InMemory>(); })* }
-        mod in_pieces { $(#[test] fn $property() { super::$property::<super::InPieces>(); })* }
+        mod in_chunks { $(#[test] fn $property() { super::$property::<super::InChunks>(); })* }
         mod on_disk { $(#[test] fn $property() { super::$property::<super::OnDisk>(); })* }
     };
 }
 
 use conflicts::keys_with_siblings_are_listed;
 use fills::{
-    a_fill_needs_all_keys_in_order, a_state_can_be_adopted_by_an_empty_store,
-    a_state_that_is_not_adopted_leaves_nothing, adopting_a_state_is_delivering_its_ops,
-    siblings_that_come_with_a_state_arrive_behind_all_others, snapshots_from_before_a_state_was_adopted_stay_readable,
-    the_pieces_of_a_state_are_the_state,
+    a_fill_needs_all_keys_in_order, a_state_can_be_installed_by_an_empty_store,
+    a_state_that_is_not_installed_leaves_nothing, installing_a_state_is_delivering_its_ops,
+    siblings_that_come_with_a_state_arrive_behind_all_others,
+    snapshots_from_before_a_state_was_installed_stay_readable, the_chunks_of_a_state_are_the_state,
 };
 use ops::{
     a_log_keeps_its_id_which_no_other_has, ops_come_in_order_of_position, recent_idempotency_keys_are_recovered,
@@ -384,12 +384,12 @@ conformance!(
     a_trimmed_log_has_the_rest,
     what_is_held_is_not_trimmed,
     a_fill_needs_all_keys_in_order,
-    a_state_can_be_adopted_by_an_empty_store,
-    a_state_that_is_not_adopted_leaves_nothing,
-    adopting_a_state_is_delivering_its_ops,
+    a_state_can_be_installed_by_an_empty_store,
+    a_state_that_is_not_installed_leaves_nothing,
+    installing_a_state_is_delivering_its_ops,
     siblings_that_come_with_a_state_arrive_behind_all_others,
-    snapshots_from_before_a_state_was_adopted_stay_readable,
-    the_pieces_of_a_state_are_the_state,
+    snapshots_from_before_a_state_was_installed_stay_readable,
+    the_chunks_of_a_state_are_the_state,
     sibling_dots_are_those_of_the_siblings,
     a_commit_is_visible_as_a_whole,
     a_snapshot_does_not_change,

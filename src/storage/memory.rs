@@ -13,12 +13,14 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use self::log::MemoryLog;
 use self::state_builder::MemoryStateBuilder;
 use super::{
-    BatchLimit, Damage, DiskSpace, KeyPiece, LogHold, LogHolds, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
+    BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogHolds, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoredOp, check_order,
 };
 use crate::causality::{Ancestry, VersionVector};
 use crate::format;
-use crate::replica::{Adopted, Append, Checkpoint, Key, KeyStates, KeyedOps, OpRange, Recovered, Siblings, Unreadable};
+use crate::replica::{
+    Append, Checkpoint, InstalledState, Key, KeyStates, KeyedOps, OpRange, Recovered, Siblings, Unreadable,
+};
 
 /// A store that lasts as long as its process. Clones share its data.
 #[derive(Clone)]
@@ -43,7 +45,7 @@ struct MemoryDisk {
     ancestry: Ancestry,
     /// The version vector of the ops that the log no longer has.
     floor: VersionVector,
-    /// The number of state transfers begun. Only the last can be adopted.
+    /// The number of state transfers begun. Only the last can be installed.
     fills: u64,
     failed: bool,
 }
@@ -164,19 +166,19 @@ impl Storage for MemoryStorage {
         Ok(Box::new(MemoryStateBuilder::begin(self, number, peer, basis)?))
     }
 
-    fn adopt(&self, builder: Box<dyn StateBuilder>) -> Result<Adopted, StorageError> {
+    fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError> {
         let Ok(mut builder) = (builder as Box<dyn Any>).downcast::<MemoryStateBuilder>() else {
-            return Err(StorageError::Engine("a state of another store can't be adopted".to_owned()));
+            return Err(StorageError::Engine("a state of another store can't be installed".to_owned()));
         };
         builder.catch_up()?;
         let mut disk = self.write()?;
-        let (keys, adopted) = builder.finish(self, &disk)?;
-        let Adopted { checkpoint, ancestry, floor } = adopted.clone();
+        let (keys, installed) = builder.finish(self, &disk)?;
+        let InstalledState { checkpoint, ancestry, floor } = installed.clone();
         let own = disk.state.checkpoint.hlc;
         disk.log.leap(checkpoint.position);
         (disk.ancestry, disk.floor) = (ancestry, floor);
         disk.state = Arc::new(MemoryState { keys, checkpoint: Checkpoint { hlc: own, ..checkpoint } });
-        Ok(adopted)
+        Ok(installed)
     }
 
     fn log_id(&self) -> LogId {
@@ -234,18 +236,18 @@ impl Snapshot for MemoryState {
         Ok(keys.take(limit).map(|(key, siblings)| (key.to_string(), siblings.clone())).collect())
     }
 
-    fn piece(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyPiece, StorageError> {
-        let mut piece = KeyPiece::default();
+    fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
+        let mut chunk = KeyChunk::default();
         let mut room = limit.room();
         for (key, siblings) in self.after(after) {
             let bytes = format::siblings::encode(siblings);
             if !room.takes(key.len() + bytes.len()) {
-                return Ok(piece);
+                return Ok(chunk);
             }
-            piece.keys.push((key.to_string(), bytes.into()));
+            chunk.keys.push((key.to_string(), bytes.into()));
         }
-        piece.is_last = true;
-        Ok(piece)
+        chunk.is_last = true;
+        Ok(chunk)
     }
 
     fn conflicts(

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
-use crate::replica::{Adopted, Append, Checkpoint, Key, KeyStates, OpRange, Siblings};
+use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Siblings};
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// is any). Leaves out ops before the [start of the log](Self::log_start).
     fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError>;
 
-    /// The log has every op after this position. It is the one before the first op or, if a state was adopted since,
+    /// The log has every op after this position. It is the one before the first op or, if a state was installed since,
     /// the position of that state.
     fn log_start(&self) -> u64;
 
@@ -85,14 +85,14 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn hold_log(&self) -> LogHold;
 
     /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
-    /// nothing of it before it is adopted. States that were begun earlier can't be adopted any more.
+    /// nothing of it before it is installed. States that were begun earlier can't be installed any more.
     fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError>;
 
     /// Brings a built state up to the end of the log and replaces the present state with it. The change is atomic, also
     /// on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
     /// continues with the old state. If the log is broken, too, so that all later commits fail, a restart may find
     /// either.
-    fn adopt(&self, builder: Box<dyn StateBuilder>) -> Result<Adopted, StorageError>;
+    fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError>;
 
     fn log_id(&self) -> LogId;
 
@@ -116,7 +116,7 @@ pub enum MergeBase {
     Log,
 }
 
-/// A new state that is being built and that no reader sees. If it is dropped before it is adopted, it leaves nothing
+/// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
 /// behind. `Any` lets the store check that a builder is one of its own.
 pub trait StateBuilder: Any + Send {
     /// Adds the next keys of the peer's state, in byte order. `keys` holds all of the peer's keys from the end of the
@@ -225,7 +225,7 @@ pub trait Snapshot: Send + Sync {
 
     /// Returns the keys after `after`, in byte order, each with its siblings as `format::siblings` bytes: as many as
     /// `limit` allows (`limit.ops` counts keys), at least one, if there is any.
-    fn piece(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyPiece, StorageError>;
+    fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
     /// Like [`keys`](Self::keys), but returns only keys with more than one sibling. Other keys don't slow it down.
     fn conflicts(
@@ -238,7 +238,7 @@ pub trait Snapshot: Send + Sync {
 
 /// A part of a state: consecutive keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeyPiece {
+pub struct KeyChunk {
     /// The keys in byte order, each with its siblings as `format::siblings` bytes.
     pub keys: Vec<(String, Bytes)>,
     /// Whether no keys follow.

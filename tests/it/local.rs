@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use causeway::causality::{Dot, NodeId, VersionVector};
 use causeway::format;
-use causeway::format::state::{PieceOutcome, StateAnswer, StateHead, StatePiece};
+use causeway::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway::http::{HttpOptions, app};
 use causeway::listen::{ListenOptions, ListenerEnd, serve};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
@@ -295,18 +295,18 @@ async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle
     }
 }
 
-/// Sends the whole state as one piece.
+/// Sends the whole state as one chunk.
 async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push, up: &AtomicBool) {
     let snapshot = from.snapshot().unwrap();
-    let keys = snapshot.piece(None, BatchLimit { ops: usize::MAX, bytes: usize::MAX }).unwrap().keys;
+    let keys = snapshot.chunk(None, BatchLimit { ops: usize::MAX, bytes: usize::MAX }).unwrap().keys;
     let keys = keys.iter().map(|(key, bytes)| (key.as_str().into(), format::siblings::decode(bytes).unwrap()));
     let keys: Vec<_> = keys.collect();
     let (vector, ancestry) = (snapshot.vector().clone(), (*from.status().view.ancestry).clone());
     let head = Some(StateHead { vector, ancestry, keys: keys.len() as u64 });
-    let piece = StatePiece { push, transfer: getrandom::u64().unwrap(), after: None, head, keys, is_last: true };
-    match if up.load(Ordering::SeqCst) { to.take_state(piece, 0).await.ok() } else { None } {
-        Some(StateAnswer { answer, taken }) => {
-            from.state_answered(link, answer, !matches!(taken, PieceOutcome::Busy { .. }));
+    let chunk = TransferChunk { push, transfer: getrandom::u64().unwrap(), after: None, head, keys, is_last: true };
+    match if up.load(Ordering::SeqCst) { to.receive_chunk(chunk, 0).await.ok() } else { None } {
+        Some(ChunkAnswer { answer, taken }) => {
+            from.chunk_answered(link, answer, !matches!(taken, ChunkOutcome::Busy { .. }));
         }
         None => from.send_failed(link, None),
     }

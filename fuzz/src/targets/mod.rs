@@ -65,16 +65,16 @@ pub fn push(input: &[u8]) {
         0 => same(&sealed(rest), message::decode_answer, message::encode_answer),
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
         252 => same(&sealed(rest), state::decode_answer, state::encode_answer),
-        253 => same(&sealed(rest), state::decode_piece, |piece| {
-            let stored = piece.keys.iter().map(|(key, read)| (key.to_string(), siblings::encode(read)));
+        253 => same(&sealed(rest), state::decode_chunk, |chunk| {
+            let stored = chunk.keys.iter().map(|(key, read)| (key.to_string(), siblings::encode(read)));
             let keys: Vec<_> = stored.collect();
-            state::encode_piece(
-                &piece.push,
-                piece.transfer,
-                piece.after.as_deref(),
-                piece.head.as_ref(),
+            state::encode_chunk(
+                &chunk.push,
+                chunk.transfer,
+                chunk.after.as_deref(),
+                chunk.head.as_ref(),
                 &keys,
-                piece.is_last,
+                chunk.is_last,
             )
         }),
         254 => same(&sealed(rest), report::decode_question, report::encode_question),
@@ -142,8 +142,8 @@ pub fn backup_file(input: &[u8]) {
 /// The parts of a backup before the first invalid one, and whether the backup is complete.
 fn parts_of(file: &[u8]) -> (Vec<backup::BackupPart>, bool) {
     let (mut reader, mut parts) = (backup::BackupReader::default(), Vec::new());
-    for piece in file.chunks(7) {
-        reader.add(piece);
+    for chunk in file.chunks(7) {
+        reader.add(chunk);
         loop {
             match reader.next_part() {
                 Ok(Some(part)) => parts.push(part),

@@ -1,4 +1,4 @@
-//! The messages of a state transfer: a piece of the state, and the answer to it.
+//! The messages of a state transfer: a chunk of the state, and the answer to it.
 
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
@@ -10,20 +10,20 @@ use super::{FormatError, ancestry, dto, message, siblings};
 use crate::causality::{Ancestry, Dot, Incarnation, NodeId, Origin, VersionVector};
 use crate::replica::{Key, Push, PushAnswer, Siblings};
 
-const PIECE: &str = "piece of a state";
-const ANSWER: &str = "answer to a piece";
+const CHUNK: &str = "chunk of a state";
+const ANSWER: &str = "answer to a chunk";
 const VERSION: u8 = 1;
 
-/// A piece of a node's state, on its way to a peer.
+/// A chunk of a node's state, on its way to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StatePiece {
+pub struct TransferChunk {
     /// A push without ops: it names sender and receiver, and says which ops the sender has.
     pub push: Push,
     /// The id of the state transfer.
     pub transfer: u64,
-    /// The piece begins behind this key; with `None`, at the first key.
+    /// The chunk begins behind this key; with `None`, at the first key.
     pub after: Option<Key>,
-    /// Describes the whole state; only the first piece has it.
+    /// Describes the whole state; only the first chunk has it.
     pub head: Option<StateHead>,
     /// Keys in byte order, with their siblings. Between them, the state has no other keys.
     pub keys: Vec<(Key, Siblings)>,
@@ -41,18 +41,18 @@ pub struct StateHead {
     pub keys: u64,
 }
 
-/// The answer to a [`StatePiece`].
+/// The answer to a [`TransferChunk`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateAnswer {
-    /// The answer to the piece's push.
+pub struct ChunkAnswer {
+    /// The answer to the chunk's push.
     pub answer: PushAnswer,
-    pub taken: PieceOutcome,
+    pub taken: ChunkOutcome,
 }
 
-/// How far the receiver is after a piece.
+/// How far the receiver is after a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PieceOutcome {
-    /// The receiver did not use the piece: it is busy with a state, or can't use this one.
+pub enum ChunkOutcome {
+    /// The receiver did not use the chunk: it is busy with a state, or can't use this one.
     Busy {
         /// The node whose state it is busy with; the receiver itself if it can't use this one.
         with: NodeId,
@@ -65,7 +65,7 @@ pub enum PieceOutcome {
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct PieceDto<'a> {
+struct ChunkDto<'a> {
     #[b(0)]
     push: PushDto<'a>,
     #[n(1)]
@@ -111,15 +111,15 @@ pub(super) struct KeyDto<'a> {
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct StateAnswerDto<'a> {
+struct ChunkAnswerDto<'a> {
     #[b(0)]
     answer: PushAnswerDto<'a>,
     #[b(1)]
-    taken: PieceOutcomeDto<'a>,
+    taken: ChunkOutcomeDto<'a>,
 }
 
 #[derive(Encode, Decode)]
-enum PieceOutcomeDto<'a> {
+enum ChunkOutcomeDto<'a> {
     #[n(0)]
     Busy(#[n(0)] u32),
     #[n(1)]
@@ -128,9 +128,9 @@ enum PieceOutcomeDto<'a> {
     All,
 }
 
-/// Encodes a piece with `keys`, each with its siblings as stored (see [`siblings::encode`]). The piece begins behind
-/// the key `after`; the first piece has a `head` instead.
-pub fn encode_piece(
+/// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins behind
+/// the key `after`; the first chunk has a `head` instead.
+pub fn encode_chunk(
     push: &Push,
     transfer: u64,
     after: Option<&str>,
@@ -138,7 +138,7 @@ pub fn encode_piece(
     keys: &[(String, impl AsRef<[u8]>)],
     is_last: bool,
 ) -> Vec<u8> {
-    let dto = PieceDto {
+    let dto = ChunkDto {
         push: message::write_push(push, &[] as &[&[u8]]),
         transfer,
         after,
@@ -149,49 +149,49 @@ pub fn encode_piece(
     dto::seal(VERSION, &dto)
 }
 
-/// Decodes a piece. Its keys must be in order and behind `after`, only the last piece may have no keys, and only the
+/// Decodes a chunk. Its keys must be in order and behind `after`, only the last chunk may have no keys, and only the
 /// first has a head.
-pub fn decode_piece(bytes: &[u8]) -> Result<StatePiece, FormatError> {
-    let dto: PieceDto<'_> = dto::open(PIECE, VERSION, bytes)?;
-    let malformed = |problem: &str| Err(FormatError::malformed(PIECE, problem));
-    let PieceDto { push, transfer, after, head, keys, is_last } = dto;
-    let push = message::read_push(PIECE, push)?;
+pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
+    let dto: ChunkDto<'_> = dto::open(CHUNK, VERSION, bytes)?;
+    let malformed = |problem: &str| Err(FormatError::malformed(CHUNK, problem));
+    let ChunkDto { push, transfer, after, head, keys, is_last } = dto;
+    let push = message::read_push(CHUNK, push)?;
     if !push.ops.is_empty() {
         return malformed("it carries ops");
     }
     if after.is_some() == head.is_some() {
-        return malformed("the first piece, and no other, says whose state it is");
+        return malformed("the first chunk, and no other, says whose state it is");
     }
     if keys.is_empty() && !is_last {
         return malformed("it has no keys, and is not the last");
     }
-    Ok(StatePiece {
+    Ok(TransferChunk {
         push,
         transfer,
         after: after.map(Key::from),
-        head: head.map(|head| read_head(PIECE, head)).transpose()?,
-        keys: read_keys(PIECE, after, keys)?,
+        head: head.map(|head| read_head(CHUNK, head)).transpose()?,
+        keys: read_keys(CHUNK, after, keys)?,
         is_last,
     })
 }
 
-pub fn encode_answer(answer: &StateAnswer) -> Vec<u8> {
+pub fn encode_answer(answer: &ChunkAnswer) -> Vec<u8> {
     let taken = match &answer.taken {
-        PieceOutcome::Busy { with } => PieceOutcomeDto::Busy(with.0),
-        PieceOutcome::UpTo(key) => PieceOutcomeDto::UpTo(key.as_deref()),
-        PieceOutcome::All => PieceOutcomeDto::All,
+        ChunkOutcome::Busy { with } => ChunkOutcomeDto::Busy(with.0),
+        ChunkOutcome::UpTo(key) => ChunkOutcomeDto::UpTo(key.as_deref()),
+        ChunkOutcome::All => ChunkOutcomeDto::All,
     };
-    dto::seal(VERSION, &StateAnswerDto { answer: message::write_answer(&answer.answer), taken })
+    dto::seal(VERSION, &ChunkAnswerDto { answer: message::write_answer(&answer.answer), taken })
 }
 
-pub fn decode_answer(bytes: &[u8]) -> Result<StateAnswer, FormatError> {
-    let StateAnswerDto { answer, taken } = dto::open(ANSWER, VERSION, bytes)?;
+pub fn decode_answer(bytes: &[u8]) -> Result<ChunkAnswer, FormatError> {
+    let ChunkAnswerDto { answer, taken } = dto::open(ANSWER, VERSION, bytes)?;
     let taken = match taken {
-        PieceOutcomeDto::Busy(with) => PieceOutcome::Busy { with: NodeId(with) },
-        PieceOutcomeDto::UpTo(key) => PieceOutcome::UpTo(key.map(Key::from)),
-        PieceOutcomeDto::All => PieceOutcome::All,
+        ChunkOutcomeDto::Busy(with) => ChunkOutcome::Busy { with: NodeId(with) },
+        ChunkOutcomeDto::UpTo(key) => ChunkOutcome::UpTo(key.map(Key::from)),
+        ChunkOutcomeDto::All => ChunkOutcome::All,
     };
-    Ok(StateAnswer { answer: message::read_answer(ANSWER, answer)?, taken })
+    Ok(ChunkAnswer { answer: message::read_answer(ANSWER, answer)?, taken })
 }
 
 /// Each key comes with its siblings as stored.

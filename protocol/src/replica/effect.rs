@@ -58,13 +58,13 @@ pub enum Input {
         /// The peer's reason, if it gave one.
         rejection: Option<Rejection>,
     },
-    /// A peer answered a piece of this node's state that [`Effect::Send`] requested.
-    StateAnswered {
+    /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
+    ChunkAnswered {
         link: LinkId,
         /// The answer, as to a push without ops.
         answer: PushAnswer,
-        /// Whether the peer used the piece. If not, it is busy with another node's state or earlier pieces of this one,
-        /// or the piece does not fit what it has. This node then waits before it offers the next.
+        /// Whether the peer used the chunk. If not, it is busy with another node's state or earlier chunks of this one,
+        /// or the chunk does not fit what it has. This node then waits before it offers the next.
         taken: bool,
     },
     /// The log was trimmed. It no longer contains the ops that `floor` includes.
@@ -74,7 +74,7 @@ pub enum Input {
     },
     /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
     /// persisted.
-    Adopted(Box<Adopted>),
+    Installed(Box<InstalledState>),
     /// Whether stored keys are damaged, so that this node needs a peer's whole state.
     WantsState(bool),
     /// Everything appended up to this position of the log is durable.
@@ -97,8 +97,8 @@ pub enum Effect {
     Written { request: RequestId, outcome: Result<AcceptedWrite, WriteError> },
     /// Answer a peer's push.
     Pushed { request: RequestId, outcome: Result<PushAnswer, Rejection> },
-    /// Send a push to a peer, with ops from the log or a piece of the state. Then feed exactly one of
-    /// [`Input::Answered`], [`Input::StateAnswered`] and [`Input::SendFailed`], once. Until then, nothing more is sent
+    /// Send a push to a peer, with ops from the log or a chunk of the state. Then feed exactly one of
+    /// [`Input::Answered`], [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. Until then, nothing more is sent
     /// to that peer.
     Send(SendOrder),
     /// An op became visible on this node.
@@ -197,7 +197,7 @@ pub enum WriteError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The op's position in this node's log. Positions start at 1 and have no gaps, except that they jump when a peer's
-    /// state is adopted ([`LEAP`](super::LEAP)).
+    /// state is installed ([`LEAP`](super::LEAP)).
     pub position: u64,
     pub op: Arc<Op>,
     /// The siblings of every key that the op writes, after the op. Empty: the key is removed.
@@ -239,7 +239,7 @@ pub struct Recovered {
 
 /// What a store holds after it merged another node's state into its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Adopted {
+pub struct InstalledState {
     /// The checkpoint of the merged state. Its position is far ahead of the last op's, because positions in between are
     /// reserved for the siblings that came with the state.
     pub checkpoint: Checkpoint,
@@ -275,9 +275,9 @@ pub struct SendOrder {
     /// Whether to send a digest without ops. If the peer does not answer, `ops` still lists what waits for it, for logs
     /// and traces only.
     pub probe: bool,
-    /// Whether to send the next piece of this node's whole state instead of ops, because the log no longer contains
-    /// some of `ops` or the peer's state is damaged. Then feed [`Input::StateAnswered`] or [`Input::SendFailed`]. If no
-    /// piece is ready, send a digest. Never set together with `probe`.
+    /// Whether to send the next chunk of this node's whole state instead of ops, because the log no longer contains
+    /// some of `ops` or the peer's state is damaged. Then feed [`Input::ChunkAnswered`] or [`Input::SendFailed`]. If no
+    /// chunk is ready, send a digest. Never set together with `probe`.
     pub state: bool,
 }
 
@@ -337,7 +337,7 @@ pub struct View {
     /// Pushes that carried ops.
     pub received_pushes: u64,
     /// How many peers' states were merged into this node's in this run.
-    pub adoptions: u64,
+    pub installations: u64,
     /// The duplicate node ids, this node's or others', and since when each is known.
     pub duplicate_ids: BTreeMap<NodeId, WallMs>,
     /// Nodes that pushed but are not configured here, and when each was last heard. Limited to a few.

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use super::effect::{Adopted, Checkpoint, Totals};
+use super::effect::{Checkpoint, InstalledState, Totals};
 use super::op::{Entry, Key, Op};
 use super::siblings::Siblings;
 use super::state_merge::StateMerge;
@@ -191,9 +191,9 @@ impl IncomingState {
         self.position = position;
     }
 
-    /// Returns what the replica adopts. `own` is the checkpoint of this node's state; its log lacks the ops that
+    /// Returns what the replica installs. `own` is the checkpoint of this node's state; its log lacks the ops that
     /// `floor` includes.
-    pub fn adopted(&self, own: &Checkpoint, floor: &VersionVector) -> Result<Adopted, InvalidState> {
+    pub fn installed(&self, own: &Checkpoint, floor: &VersionVector) -> Result<InstalledState, InvalidState> {
         if !self.ancestry.includes(&self.vector, &own.vector) {
             return Err(InvalidState::Lacks);
         }
@@ -206,7 +206,7 @@ impl IncomingState {
             hlc: own.hlc.max(self.heard),
             totals: self.totals,
         };
-        Ok(Adopted { checkpoint, ancestry: self.ancestry.clone(), floor })
+        Ok(InstalledState { checkpoint, ancestry: self.ancestry.clone(), floor })
     }
 }
 
@@ -249,10 +249,10 @@ mod tests {
         filling.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();
         assert_eq!(arrivals, [4]);
-        let adopted =
-            filling.adopted(&Checkpoint { vector: theirs.clone(), ..Checkpoint::default() }, &VersionVector::new());
-        let adopted = adopted.expect("the log has lost nothing");
-        assert_eq!(adopted.checkpoint.totals, Totals { keys: 1, conflicts: 0, siblings: 1 });
-        assert_eq!((adopted.checkpoint.vector, adopted.floor), (theirs, VersionVector::new()));
+        let installed =
+            filling.installed(&Checkpoint { vector: theirs.clone(), ..Checkpoint::default() }, &VersionVector::new());
+        let installed = installed.expect("the log has lost nothing");
+        assert_eq!(installed.checkpoint.totals, Totals { keys: 1, conflicts: 0, siblings: 1 });
+        assert_eq!((installed.checkpoint.vector, installed.floor), (theirs, VersionVector::new()));
     }
 }

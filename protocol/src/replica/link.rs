@@ -45,7 +45,7 @@ pub(super) struct Link {
     under_way: bool,
     /// Whether the message under way was meant to carry ops.
     with_ops: bool,
-    /// Whether it is a piece of this node's state.
+    /// Whether it is a chunk of this node's state.
     with_state: bool,
     failures: u32,
     /// Pushes with ops that failed in a row, whatever digests between them did.
@@ -53,7 +53,7 @@ pub(super) struct Link {
     retry_at: MonoMs,
     /// The earliest time to offer this node's state.
     pub(super) state_at: MonoMs,
-    /// Whether the last thing sent to the peer, digests aside, was a piece of this node's state.
+    /// Whether the last thing sent to the peer, digests aside, was a chunk of this node's state.
     is_being_filled: bool,
     /// When something was last sent.
     asked: Option<MonoMs>,
@@ -90,7 +90,7 @@ struct OriginLag {
 enum LinkAction {
     /// Send these ops, or a digest if there are none or the peer does not answer.
     Send(Vec<OpRange>),
-    /// Send a piece of the state: the log lacks some of these ops, or the peer needs the state.
+    /// Send a chunk of the state: the log lacks some of these ops, or the peer needs the state.
     State(Vec<OpRange>),
     /// Send nothing before this time, unless something happens.
     Wait(MonoMs),

@@ -46,7 +46,7 @@
 //! # State transfer
 //!
 //! The log is trimmed. Of its old ops, only their version vector is left, the *floor*. A peer that lacks ops below the
-//! floor gets this node's whole state, piece by piece, and then newer ops from the log. The receiver merges that state
+//! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
 //! into its own and continues from the result ([`state_transfer`], [`state_merge`], [`incoming_state`]).
 //!
 //! # Idempotency
@@ -92,7 +92,7 @@ use std::sync::Arc;
 
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
-    AcceptedWrite, Adopted, Append, Checkpoint, Effect, IdempotentRequest, Input, LinkId, LinkView, MonoMs, Now,
+    AcceptedWrite, Append, Checkpoint, Effect, IdempotentRequest, Input, InstalledState, LinkId, LinkView, MonoMs, Now,
     OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write, WriteError,
 };
 pub use idempotency::{KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES, REPEATS_MS};
@@ -209,7 +209,7 @@ pub struct Replica {
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
     floor: VersionVector,
-    adoptions: u64,
+    installations: u64,
     /// The positions of the last staged op and of the last durable op.
     position: u64,
     durable: u64,
@@ -247,7 +247,7 @@ impl Replica {
             applied: checkpoint.vector,
             ancestry: Arc::new(ancestry),
             floor,
-            adoptions: 0,
+            installations: 0,
             position: checkpoint.position,
             durable: checkpoint.position,
             staged_totals: checkpoint.totals,
@@ -281,9 +281,9 @@ impl Replica {
             Input::SendFailed { link, rejection } => self.send_failed(now, link, rejection, &mut effects),
             Input::Persisted { through } => self.persisted(through, &mut effects),
             Input::PersistFailed => self.persist_failed(&mut effects),
-            Input::StateAnswered { link, answer, taken } => self.state_answered(now, link, answer, taken, &mut effects),
+            Input::ChunkAnswered { link, answer, taken } => self.chunk_answered(now, link, answer, taken, &mut effects),
             Input::Trimmed { floor } => self.trimmed(&floor),
-            Input::Adopted(adopted) => self.adopted(now, *adopted, states, &mut effects),
+            Input::Installed(installed) => self.installed(now, *installed, states, &mut effects),
             Input::WantsState(wants) => {
                 self.wants_state = wants;
                 self.touch_all_links();
@@ -330,7 +330,7 @@ impl Replica {
             received_ops: self.received_ops,
             redundant_ops: self.redundant_ops,
             received_pushes: self.received_pushes,
-            adoptions: self.adoptions,
+            installations: self.installations,
             duplicate_ids: self.duplicate_ids.view(),
             unknown_members: self.unknown_members(),
         }

@@ -4,13 +4,13 @@
 //! version vector does not cover it. (If it covers a sibling that the state lacks, the sibling was replaced there.)
 //!
 //! Siblings that this node held keep their place in its order of arrival. Siblings that come with the state arrive when
-//! it is adopted, in their order on the other node: behind all ops that arrive during the transfer. Nobody knows yet
+//! it is installed, in their order on the other node: behind all ops that arrive during the transfer. Nobody knows yet
 //! how many these will be. So the siblings get positions that are [`LEAP`] ahead, and the log continues behind them.
 
 use super::siblings::{Sibling, Siblings};
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
 
-/// How far the log's positions jump when a state is adopted. Far fewer than this many ops arrive during a state
+/// How far the log's positions jump when a state is installed. Far fewer than this many ops arrive during a state
 /// transfer, and no key has half this many siblings.
 pub const LEAP: u64 = 1 << 32;
 

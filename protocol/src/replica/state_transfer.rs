@@ -2,19 +2,19 @@
 //! contains, or if its own state is damaged. After the store has merged a peer's state, the replica continues from the
 //! result.
 //!
-//! The peer gets one piece of the state at a time, in place of a push. Only the code around the replicas knows how far
+//! The peer gets one chunk of the state at a time, in place of a push. Only the code around the replicas knows how far
 //! the transfer is. Ops that are newer than the state then come from the log. The store merges the states
 //! ([`super::StateMerge`]).
 
 use std::sync::Arc;
 
 use super::delivery::ReceivedOp;
-use super::effect::{Adopted, Effect, LinkId, LinkView, MonoMs, Now, View};
+use super::effect::{Effect, InstalledState, LinkId, LinkView, MonoMs, Now, View};
 use super::message::PushAnswer;
 use super::{KeyStates, Replica};
 use crate::causality::VersionVector;
 
-/// How long this node waits before it offers its state again to a peer that did not take a piece.
+/// How long this node waits before it offers its state again to a peer that did not take a chunk.
 pub(super) const STATE_AGAIN_MS: u64 = 1_000;
 
 impl Replica {
@@ -24,7 +24,7 @@ impl Replica {
         self.touch_all_links();
     }
 
-    pub(super) fn state_answered(
+    pub(super) fn chunk_answered(
         &mut self,
         now: Now,
         id: LinkId,
@@ -39,9 +39,15 @@ impl Replica {
     }
 
     /// Continues from the state into which the store merged a peer's.
-    pub(super) fn adopted(&mut self, now: Now, adopted: Adopted, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
-        debug_assert!(self.pending.is_empty(), "a state is adopted only while nothing is on its way to the disk");
-        let Adopted { checkpoint, ancestry, floor } = adopted;
+    pub(super) fn installed(
+        &mut self,
+        now: Now,
+        installed: InstalledState,
+        states: &dyn KeyStates,
+        effects: &mut Vec<Effect>,
+    ) {
+        debug_assert!(self.pending.is_empty(), "a state is installed only while nothing is on its way to the disk");
+        let InstalledState { checkpoint, ancestry, floor } = installed;
         self.clock.observe(checkpoint.hlc, now.wall);
         let own = self.options.node;
         let changed = checkpoint.vector.above(&self.staged).filter(|dot| dot.origin.node != own);
@@ -51,7 +57,7 @@ impl Replica {
         (self.position, self.durable) = (checkpoint.position, checkpoint.position);
         (self.staged_totals, self.applied_totals) = (checkpoint.totals, checkpoint.totals);
         (self.ancestry, self.floor) = (Arc::new(ancestry), floor);
-        self.adoptions += 1;
+        self.installations += 1;
         self.look_again(states, effects);
         self.touch_all_links();
     }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::causality::VersionVector;
-use crate::format::state::{PieceOutcome, StateHead, StatePiece};
-use crate::storage::KeyPiece;
+use crate::format::state::{ChunkOutcome, StateHead, TransferChunk};
+use crate::storage::KeyChunk;
 
 /// A peer that sends its state.
 struct Peer {
@@ -32,10 +32,10 @@ impl Peer {
         self.storage.snapshot().unwrap().vector().clone()
     }
 
-    /// The piece of `keys` keys behind the key `after`.
-    fn piece(&self, after: Option<&str>, keys: usize) -> StatePiece {
+    /// The chunk of `keys` keys behind the key `after`.
+    fn chunk(&self, after: Option<&str>, keys: usize) -> TransferChunk {
         let limit = BatchLimit { ops: keys, bytes: 1 << 20 };
-        let KeyPiece { keys, is_last } = self.storage.snapshot().unwrap().piece(after, limit).unwrap();
+        let KeyChunk { keys, is_last } = self.storage.snapshot().unwrap().chunk(after, limit).unwrap();
         let decode =
             |(key, bytes): (String, bytes::Bytes)| (key.into(), crate::format::siblings::decode(&bytes).unwrap());
         let statement = Statement {
@@ -52,16 +52,23 @@ impl Peer {
             StateHead { vector: self.vector(), ancestry: recovered.ancestry, keys: recovered.checkpoint.totals.keys };
         let head = after.is_none().then_some(head);
         let after = after.map(Into::into);
-        StatePiece { push, transfer: self.transfer, after, head, keys: keys.into_iter().map(decode).collect(), is_last }
+        TransferChunk {
+            push,
+            transfer: self.transfer,
+            after,
+            head,
+            keys: keys.into_iter().map(decode).collect(),
+            is_last,
+        }
     }
 }
 
-async fn give(node: &NodeHandle, piece: StatePiece) -> PieceOutcome {
-    node.take_state(piece, 100).await.unwrap().taken
+async fn give(node: &NodeHandle, chunk: TransferChunk) -> ChunkOutcome {
+    node.receive_chunk(chunk, 100).await.unwrap().taken
 }
 
-fn up_to(key: &str) -> PieceOutcome {
-    PieceOutcome::UpTo(Some(key.into()))
+fn up_to(key: &str) -> ChunkOutcome {
+    ChunkOutcome::UpTo(Some(key.into()))
 }
 
 fn shown(node: &NodeHandle, key: &str) -> Option<String> {
@@ -70,28 +77,28 @@ fn shown(node: &NodeHandle, key: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_state_comes_in_pieces_and_shows_at_once() {
+async fn a_state_comes_in_chunks_and_shows_at_once() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]).await;
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
     node.write(write("b", "own")).await.unwrap();
 
-    assert_eq!(give(&node, peer.piece(None, 2)).await, up_to("b"));
+    assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"));
     assert_eq!(shown(&node, "a"), None, "not before all of it is here");
     let progress = node.status().incoming.unwrap();
     assert_eq!((progress.peer, progress.keys, progress.bytes, progress.all_keys), (peer.node, 2, 100, 4));
     node.write(write("e", "meanwhile")).await.unwrap();
-    assert_eq!(give(&node, peer.piece(None, 2)).await, up_to("b"), "it came before");
-    assert_eq!(give(&node, peer.piece(Some("c"), 1)).await, up_to("b"), "one is missing before it");
-    assert_eq!(give(&node, peer.piece(Some("b"), 1)).await, up_to("c"));
-    assert_eq!(give(&node, peer.piece(Some("c"), 5)).await, PieceOutcome::All);
+    assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"), "it came before");
+    assert_eq!(give(&node, peer.chunk(Some("c"), 1)).await, up_to("b"), "one is missing before it");
+    assert_eq!(give(&node, peer.chunk(Some("b"), 1)).await, up_to("c"));
+    assert_eq!(give(&node, peer.chunk(Some("c"), 5)).await, ChunkOutcome::All);
 
     let all = ["a", "b", "c", "d", "e"].map(|key| shown(&node, key).unwrap());
     assert_eq!(all, ["1", "2", "3", "4", "meanwhile"], "what came with the state came last");
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 2);
     let view = node.status().view;
     assert!(view.ancestry.includes(&view.vector, &peer.vector()));
-    assert_eq!((view.totals.keys, view.totals.conflicts, view.adoptions), (5, 1, 1));
+    assert_eq!((view.totals.keys, view.totals.conflicts, view.installations), (5, 1, 1));
     assert_eq!(node.status().incoming, None);
     node.write(write("b", "settled")).await.unwrap();
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 1);
@@ -99,14 +106,14 @@ async fn a_state_comes_in_pieces_and_shows_at_once() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_not_known_begins_with_its_first_piece_and_one_that_brings_nothing_is_not_taken() {
+async fn a_state_that_is_not_known_begins_with_its_first_chunk_and_one_that_brings_nothing_is_not_taken() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, peer.piece(Some("a"), 1)).await, PieceOutcome::UpTo(None));
-    assert_eq!(give(&node, peer.piece(None, 2)).await, PieceOutcome::All);
-    assert_eq!(give(&node, peer.piece(None, 1)).await, PieceOutcome::All, "all of it was here before");
-    assert_eq!(node.status().view.adoptions, 1);
+    assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
+    assert_eq!(give(&node, peer.chunk(None, 2)).await, ChunkOutcome::All);
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All, "all of it was here before");
+    assert_eq!(node.status().view.installations, 1);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -116,11 +123,11 @@ async fn one_peer_fills_a_node_at_a_time_and_may_begin_again() {
     let other = Peer::of(2, 8, &[("c", "3"), ("d", "4")]).await;
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, one.piece(None, 1)).await, up_to("a"));
-    assert_eq!(give(&node, other.piece(None, 1)).await, PieceOutcome::Busy { with: one.node });
+    assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::Busy { with: one.node });
     let again = Peer { transfer: 9, ..one };
-    assert_eq!(give(&node, again.piece(None, 1)).await, up_to("a"));
-    assert_eq!(give(&node, Peer { transfer: 7, ..again }.piece(Some("a"), 1)).await, PieceOutcome::UpTo(None));
+    assert_eq!(give(&node, again.chunk(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, Peer { transfer: 7, ..again }.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -130,19 +137,19 @@ async fn of_two_that_run_under_one_id_the_first_fills_a_node() {
     let copy = Peer { transfer: 8, boot: 9, ..Peer::of(1, 7, &[("a", "1"), ("b", "3")]).await };
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, one.piece(None, 1)).await, up_to("a"));
-    assert_eq!(give(&node, copy.piece(None, 1)).await, PieceOutcome::Busy { with: one.node });
-    assert_eq!(give(&node, one.piece(Some("a"), 1)).await, PieceOutcome::All, "else neither got to its end");
+    assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, copy.chunk(None, 1)).await, ChunkOutcome::Busy { with: one.node });
+    assert_eq!(give(&node, one.chunk(Some("a"), 1)).await, ChunkOutcome::All, "else neither got to its end");
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
 #[tokio::test]
-async fn what_is_written_while_a_state_is_adopted_waits_and_is_kept() {
+async fn what_is_written_while_a_state_is_installed_waits_and_is_kept() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let storage = Arc::new(Gated::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, peer.piece(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     let held = storage.gate.lock().await;
     let writing = |value: &'static str| {
         let node = node.clone();
@@ -150,11 +157,11 @@ async fn what_is_written_while_a_state_is_adopted_waits_and_is_kept() {
     };
     let before = writing("before");
     wait_until(|| node.status().waiting_requests == 1).await;
-    let adopting = tokio::spawn({
-        let (node, piece) = (node.clone(), peer.piece(Some("a"), 5));
-        async move { give(&node, piece).await }
+    let installing = tokio::spawn({
+        let (node, chunk) = (node.clone(), peer.chunk(Some("a"), 5));
+        async move { give(&node, chunk).await }
     });
-    // The whole state was received, and its adoption waits for the commit. A new write waits for the adoption, or just
+    // The whole state was received, and its installation waits for the commit. A new write waits for the installation, or just
     // precedes it.
     wait_until(|| node.status().incoming.is_some_and(|progress| progress.keys == 2)).await;
     let other = Peer::of(2, 8, &[("c", "3")]).await;
@@ -163,11 +170,11 @@ async fn what_is_written_while_a_state_is_adopted_waits_and_is_kept() {
     assert!(node.is_receiving_state(), "nothing of it shows yet");
     drop(held);
     before.await.unwrap().unwrap();
-    assert_eq!(adopting.await.unwrap(), PieceOutcome::All);
+    assert_eq!(installing.await.unwrap(), ChunkOutcome::All);
     after.await.unwrap().unwrap();
     assert!(!node.is_receiving_state());
     // Another peer can begin a transfer again.
-    assert_eq!(give(&node, other.piece(None, 1)).await, PieceOutcome::All);
+    assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::All);
     let siblings = node.snapshot().unwrap().siblings("a").unwrap();
     let values: Vec<_> = siblings.iter().map(|sibling| &*sibling.value).collect();
     assert!(values == ["after"] || values == ["after", "1"], "{values:?}");
@@ -180,15 +187,15 @@ async fn a_state_all_of_which_came_in_another_way_is_dropped() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, peer.piece(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     assert!(node.is_receiving_state());
     let stored = peer.storage.ops_after(0, BatchLimit { ops: 10, bytes: 1 << 20 }).unwrap();
     let ops = stored.iter().map(|op| Arc::new(crate::format::op::decode(&op.bytes).unwrap())).collect();
-    node.push(Push { ops, ..peer.piece(None, 1).push }).await.unwrap();
+    node.push(Push { ops, ..peer.chunk(None, 1).push }).await.unwrap();
     wait_until(|| !node.is_receiving_state()).await;
-    assert_eq!(give(&node, peer.piece(Some("a"), 1)).await, PieceOutcome::UpTo(None));
-    assert_eq!(give(&node, peer.piece(None, 1)).await, PieceOutcome::All);
-    assert_eq!(node.status().view.adoptions, 0);
+    assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All);
+    assert_eq!(node.status().view.installations, 0);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -198,45 +205,45 @@ async fn a_state_that_could_not_be_begun_is_not_on_its_way() {
     let storage = Arc::new(Gated::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, peer.piece(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     storage.fail.store(true, Ordering::SeqCst);
     let again = Peer { transfer: 9, ..peer };
-    node.take_state(again.piece(None, 1), 100).await.unwrap_err();
+    node.receive_chunk(again.chunk(None, 1), 100).await.unwrap_err();
     assert!(!node.is_receiving_state());
-    assert_eq!(node.status().moved.received_keys, 1, "only of pieces that were taken");
+    assert_eq!(node.status().moved.received_keys, 1, "only of chunks that were taken");
     storage.fail.store(false, Ordering::SeqCst);
-    assert_eq!(give(&node, again.piece(None, 2)).await, PieceOutcome::All);
+    assert_eq!(give(&node, again.chunk(None, 2)).await, ChunkOutcome::All);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
 #[tokio::test]
-async fn who_comes_while_anothers_piece_is_written_is_told_whose() {
+async fn who_comes_while_anothers_chunk_is_written_is_told_whose() {
     let one = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let other = Peer::of(2, 8, &[("c", "3"), ("d", "4")]).await;
     let storage = Arc::new(Gated::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
-    assert_eq!(give(&node, one.piece(None, 1)).await, up_to("a"));
+    assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
     let held = storage.fill_gate.lock().await;
     let again = Peer { transfer: 9, ..one };
     let writing = tokio::spawn({
-        let (node, piece) = (node.clone(), again.piece(None, 1));
-        async move { give(&node, piece).await }
+        let (node, chunk) = (node.clone(), again.chunk(None, 1));
+        async move { give(&node, chunk).await }
     });
     wait_until(|| storage.fills_waiting.load(Ordering::SeqCst)).await;
-    assert_eq!(give(&node, other.piece(None, 1)).await, PieceOutcome::Busy { with: again.node });
+    assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::Busy { with: again.node });
     drop(held);
     assert_eq!(writing.await.unwrap(), up_to("a"));
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_piece_of_another_cluster_is_refused() {
+async fn a_chunk_of_another_cluster_is_refused() {
     let peer = Peer::of(1, 7, &[("a", "1")]).await;
     let running = start_on(Arc::default(), ROOMY);
-    let mut piece = peer.piece(None, 5);
-    piece.push.cluster = "other".into();
-    let refused = running.handle.take_state(piece, 100).await;
+    let mut chunk = peer.chunk(None, 5);
+    chunk.push.cluster = "other".into();
+    let refused = running.handle.receive_chunk(chunk, 100).await;
     assert!(matches!(refused, Err(PushError::Rejected(Rejection::WrongCluster { .. }))), "{refused:?}");
     assert_eq!(shown(&running.handle, "a"), None);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();

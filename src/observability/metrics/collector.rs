@@ -11,7 +11,7 @@ use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricT
 
 use super::{MetricsOptions, UNIQUE, seconds_since};
 use crate::causality::WallMs;
-use crate::node::{NodeHandle, NodeStatus, StateProgress, StateTotals, wall_now};
+use crate::node::{NodeHandle, NodeStatus, TransferProgress, TransferTotals, wall_now};
 use crate::replica::{LinkView, OpRange, View};
 use crate::storage::Damage;
 
@@ -179,7 +179,7 @@ impl NodeCollector {
     }
 
     fn of_state_transfers(status: &NodeStatus, families: &mut MetricFamilies) {
-        let StateTotals { sent_keys, sent_bytes, received_keys, received_bytes } = status.moved;
+        let TransferTotals { sent_keys, sent_bytes, received_keys, received_bytes } = status.moved;
         families.counter(
             "causeway_state_transfer_sent_keys_total",
             "Keys of this node's state that peers took which lack ops that the log does not have any more.",
@@ -188,7 +188,7 @@ impl NodeCollector {
         );
         families.counter(
             "causeway_state_transfer_sent_bytes_total",
-            "Bytes of the pieces with these keys.",
+            "Bytes of the chunks with these keys.",
             &[],
             sent_bytes,
         );
@@ -200,7 +200,7 @@ impl NodeCollector {
         );
         families.counter(
             "causeway_state_transfer_received_bytes_total",
-            "Bytes of the pieces with those keys.",
+            "Bytes of the chunks with those keys.",
             &[],
             received_bytes,
         );
@@ -208,7 +208,7 @@ impl NodeCollector {
             "causeway_state_transfer_adoptions_total",
             "How often a peer's state was merged into this node's.",
             &[],
-            status.view.adoptions,
+            status.view.installations,
         );
         families.gauge(
             "causeway_state_transfer_receiving",
@@ -222,7 +222,7 @@ impl NodeCollector {
         );
     }
 
-    fn of_sending(sending: Option<StateProgress>, label: &str, families: &mut MetricFamilies) {
+    fn of_sending(sending: Option<TransferProgress>, label: &str, families: &mut MetricFamilies) {
         let peer = [("peer", label)];
         families.labelled(
             "causeway_state_transfer_sending",
@@ -309,7 +309,7 @@ impl Collector for NodeCollector {
     }
 }
 
-fn keys_left(progress: StateProgress) -> u64 {
+fn keys_left(progress: TransferProgress) -> u64 {
     progress.all_keys.saturating_sub(progress.keys)
 }
 

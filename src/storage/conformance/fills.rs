@@ -11,11 +11,11 @@ use proptest::test_runner::TestRunner;
 use self::world::{World, script};
 use super::trimming::trim;
 use super::{
-    ALL, Ancestry, BatchLimit, Checkpoint, Dot, Entry, Hlc, Incarnation, Key, KeyPiece, MergeBase, Op, Origin,
+    ALL, Ancestry, BatchLimit, Checkpoint, Dot, Entry, Hlc, Incarnation, Key, KeyChunk, MergeBase, Op, Origin,
     PeerState, Siblings, Storage, Subject, origin, range, values,
 };
 use crate::format;
-use crate::replica::{Adopted, Append, KeyStates, LEAP, Totals};
+use crate::replica::{Append, InstalledState, KeyStates, LEAP, Totals};
 
 const KEYS: [&str; 6] = ["a", "a/b", "b", "c", "é", "z"];
 
@@ -88,10 +88,10 @@ impl Node {
         keys.map(|(key, siblings)| (key.clone(), siblings.clone())).collect()
     }
 
-    /// Adopts the state that the store has adopted.
-    fn adopt(&mut self, adopted: &Adopted, store: &impl Storage) {
-        self.checkpoint = adopted.checkpoint.clone();
-        self.ancestry = adopted.ancestry.clone();
+    /// Installs the state that the store has installed.
+    fn install(&mut self, installed: &InstalledState, store: &impl Storage) {
+        self.checkpoint = installed.checkpoint.clone();
+        self.ancestry = installed.ancestry.clone();
         let keys = store.snapshot().unwrap().keys("", None, 99).unwrap();
         self.states = keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect();
     }
@@ -116,25 +116,25 @@ fn commit(store: &impl Storage, appends: &[Append], node: &Node) {
     }
 }
 
-pub(super) fn adopting_a_state_is_delivering_its_ops<S: Subject>() {
+pub(super) fn installing_a_state_is_delivering_its_ops<S: Subject>() {
     let mut runner = TestRunner::new(ProptestConfig::with_cases(25));
     let result = runner.run(&proptest::collection::vec(script(), 1..3), |scripts| {
         let mut world = World::<S>::new();
         for script in &scripts {
             world.steps(&script.before);
-            let adopted = world.adopt(script);
-            world.check(&adopted);
+            let installed = world.install(script);
+            world.check(&installed);
             if script.reopens {
-                world.reopen(&adopted);
-                world.check(&adopted);
+                world.reopen(&installed);
+                world.check(&installed);
             }
             world.steps(&script.after);
-            world.check(&adopted);
-            world.reopen(&adopted);
-            world.check(&adopted);
-            let floor = trim(world.store(), adopted.checkpoint.position, u64::MAX);
-            prop_assert!(adopted.ancestry.includes(&floor, &adopted.floor));
-            world.reopen(&Adopted { floor, ..adopted });
+            world.check(&installed);
+            world.reopen(&installed);
+            world.check(&installed);
+            let floor = trim(world.store(), installed.checkpoint.position, u64::MAX);
+            prop_assert!(installed.ancestry.includes(&floor, &installed.floor));
+            world.reopen(&InstalledState { floor, ..installed });
         }
         Ok(())
     });
@@ -158,8 +158,8 @@ pub(super) fn siblings_that_come_with_a_state_arrive_behind_all_others<S: Subjec
     builder.put(peer.keys(), None).unwrap();
     let append = own.write(&[("k", Some("own 2"))], false);
     commit(&store, &[append], &own);
-    let adopted = store.adopt(builder).unwrap();
-    own.adopt(&adopted, &store);
+    let installed = store.install(builder).unwrap();
+    own.install(&installed, &store);
     let expected = ["own 1", "shared", "own 2", "theirs 1", "theirs 2", "both", "own 3"];
     let append = own.write(&[("k", Some("own 3"))], false);
     commit(&store, &[append], &own);
@@ -168,7 +168,7 @@ pub(super) fn siblings_that_come_with_a_state_arrive_behind_all_others<S: Subjec
     assert_eq!(values(&subject.open().0.siblings("k").unwrap()), expected);
 }
 
-pub(super) fn snapshots_from_before_a_state_was_adopted_stay_readable<S: Subject>() {
+pub(super) fn snapshots_from_before_a_state_was_installed_stay_readable<S: Subject>() {
     let (subject, mut own, mut peer) = (S::new(), Node::new(0), Node::new(1));
     let (store, _) = subject.open();
     let append = own.write(&[("k", Some("own")), ("mine", Some("1"))], false);
@@ -177,8 +177,8 @@ pub(super) fn snapshots_from_before_a_state_was_adopted_stay_readable<S: Subject
     let old = store.snapshot().unwrap();
     let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
-    assert_eq!(values(&store.siblings("k").unwrap()), ["own"], "nothing is seen before it is adopted");
-    store.adopt(builder).unwrap();
+    assert_eq!(values(&store.siblings("k").unwrap()), ["own"], "nothing is seen before it is installed");
+    store.install(builder).unwrap();
     let new = store.snapshot().unwrap();
     for _ in 0..2 {
         assert_eq!(values(&old.siblings("k").unwrap()), ["own"]);
@@ -191,7 +191,7 @@ pub(super) fn snapshots_from_before_a_state_was_adopted_stay_readable<S: Subject
     assert_eq!((old.vector().len(), new.vector().len()), (1, 2));
 }
 
-pub(super) fn a_state_that_is_not_adopted_leaves_nothing<S: Subject>() {
+pub(super) fn a_state_that_is_not_installed_leaves_nothing<S: Subject>() {
     let (subject, mut own, mut peer) = (S::new(), Node::new(0), Node::new(1));
     let (store, _) = subject.open();
     let append = own.write(&[("k", Some("own"))], false);
@@ -202,7 +202,7 @@ pub(super) fn a_state_that_is_not_adopted_leaves_nothing<S: Subject>() {
     let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), Some("yours")).unwrap();
     match given_up.put(vec![], None) {
-        Ok(()) => assert!(store.adopt(given_up).is_err(), "another was begun"),
+        Ok(()) => assert!(store.install(given_up).is_err(), "another was begun"),
         Err(_) => drop(given_up),
     }
     drop(builder);
@@ -230,16 +230,16 @@ pub(super) fn a_fill_needs_all_keys_in_order<S: Subject>() {
     builder.put(vec![keys[0].clone()], Some("a")).unwrap();
     assert!(builder.put(vec![keys[0].clone()], Some("b")).is_err(), "twice");
     assert!(builder.catch_up().is_err(), "not all are there");
-    assert!(store.adopt(builder).is_err());
+    assert!(store.install(builder).is_err());
     let mut builder = begin();
     builder.put(vec![], Some("a")).unwrap();
     builder.put(keys[1..].to_vec(), None).unwrap();
     assert!(builder.put(vec![], None).is_err(), "that was the end");
-    store.adopt(builder).unwrap();
+    store.install(builder).unwrap();
     assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 2, "the peer did not have the other");
 }
 
-pub(super) fn a_state_can_be_adopted_by_an_empty_store<S: Subject>() {
+pub(super) fn a_state_can_be_installed_by_an_empty_store<S: Subject>() {
     let (subject, mut peer) = (S::new(), Node::new(1));
     peer.write(&[("a", Some("1"))], false);
     peer.restart();
@@ -248,18 +248,18 @@ pub(super) fn a_state_can_be_adopted_by_an_empty_store<S: Subject>() {
     let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
     assert_eq!(builder.catch_up().unwrap(), 0);
-    let adopted = store.adopt(builder).unwrap();
-    assert_eq!((&adopted.floor, &adopted.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
-    assert_eq!((adopted.checkpoint.totals, adopted.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));
+    let installed = store.install(builder).unwrap();
+    assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
+    assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));
     for _ in 0..2 {
-        assert_eq!(store.log_start(), adopted.checkpoint.position);
+        assert_eq!(store.log_start(), installed.checkpoint.position);
         assert!(store.ops_after(0, ALL).unwrap().is_empty());
     }
     drop(store);
     let (store, recovered) = subject.open();
     // A restart does not continue from a clock reading that came from a peer.
-    assert_eq!(recovered.checkpoint, Checkpoint { hlc: Hlc(0), ..adopted.checkpoint });
-    assert_eq!((&recovered.floor, &recovered.ancestry), (&adopted.floor, &adopted.ancestry));
+    assert_eq!(recovered.checkpoint, Checkpoint { hlc: Hlc(0), ..installed.checkpoint });
+    assert_eq!((&recovered.floor, &recovered.ancestry), (&installed.floor, &installed.ancestry));
     let mut own = Node::new(0);
     (own.checkpoint, own.ancestry) = (recovered.checkpoint, recovered.ancestry);
     let append = own.write(&[("c", Some("3"))], false);
@@ -268,7 +268,7 @@ pub(super) fn a_state_can_be_adopted_by_an_empty_store<S: Subject>() {
     assert_eq!(store.ops(&[range(origin(0, 1), 1, 9)], ALL).unwrap().len(), 1);
 }
 
-pub(super) fn the_pieces_of_a_state_are_the_state<S: Subject>() {
+pub(super) fn the_chunks_of_a_state_are_the_state<S: Subject>() {
     let (subject, mut own) = (S::new(), Node::new(0));
     let (store, _) = subject.open();
     for key in KEYS {
@@ -285,7 +285,7 @@ pub(super) fn the_pieces_of_a_state_are_the_state<S: Subject>() {
     {
         let mut found: Vec<(Key, Siblings)> = Vec::new();
         loop {
-            let KeyPiece { keys, is_last } = snapshot.piece(found.last().map(|(key, _)| &**key), limit).unwrap();
+            let KeyChunk { keys, is_last } = snapshot.chunk(found.last().map(|(key, _)| &**key), limit).unwrap();
             assert!(keys.len() <= limit.ops.max(1) && (!keys.is_empty() || is_last));
             found.extend(keys.into_iter().map(|(key, bytes)| (key.into(), format::siblings::decode(&bytes).unwrap())));
             if is_last {

@@ -41,9 +41,9 @@ pub(super) fn siblings_are_whole_whatever_their_size<S: Subject>() {
         let expected: Vec<_> = log.states.iter().filter(|(_, siblings)| !siblings.is_empty()).collect();
         let snapshot = store.snapshot().unwrap();
         let listed = snapshot.keys("", None, 9).unwrap();
-        let piece = snapshot.piece(None, ALL).unwrap().keys;
-        assert_eq!((listed.len(), piece.len()), (expected.len(), expected.len()));
-        for (((key, siblings), listed), (_, bytes)) in expected.into_iter().zip(&listed).zip(piece) {
+        let chunk = snapshot.chunk(None, ALL).unwrap().keys;
+        assert_eq!((listed.len(), chunk.len()), (expected.len(), expected.len()));
+        for (((key, siblings), listed), (_, bytes)) in expected.into_iter().zip(&listed).zip(chunk) {
             assert_eq!((&**key, siblings), (&*listed.0, &listed.1), "after {counter}");
             assert_eq!(format::siblings::decode(&bytes).as_ref(), Ok(siblings));
             assert_eq!(snapshot.siblings(key).unwrap(), *siblings);

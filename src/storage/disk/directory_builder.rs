@@ -49,9 +49,9 @@ impl DirectoryBuilder {
         let (store, mut builder) = self.filled.take().expect("it is taken only here");
         let unusable = |error| directory::unusable(&self.path, error);
         builder.put(Vec::new(), None).map_err(unusable)?;
-        let adopted = store.adopt(builder).map_err(unusable)?;
+        let installed = store.install(builder).map_err(unusable)?;
         drop(store);
-        self.check(&adopted.checkpoint)?;
+        self.check(&installed.checkpoint)?;
         self.put_in_place().map_err(|error| directory::io_error(&self.path, error))
     }
 

@@ -57,7 +57,7 @@ use super::{
 };
 use crate::causality::{Ancestry, Dot, VersionVector};
 use crate::format::base::Base;
-use crate::replica::{Adopted, Append, Checkpoint, KeyStates, OpRange, Recovered, Siblings, Unreadable};
+use crate::replica::{Append, Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Siblings, Unreadable};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -221,10 +221,10 @@ impl CommitState {
     }
 
     /// Replaces the state with a built one.
-    fn adopt(&mut self, builder: DiskStateBuilder, options: DiskOptions) -> Result<Adopted, StorageError> {
-        let (generation, adopted, stored) = builder.finish(&self.checkpoint, &self.floor)?;
+    fn install(&mut self, builder: DiskStateBuilder, options: DiskOptions) -> Result<InstalledState, StorageError> {
+        let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.floor)?;
         let keys = Arc::new(KeyStore::new(generation, options));
-        let (ancestry, floor) = (adopted.ancestry.clone(), adopted.floor.clone());
+        let (ancestry, floor) = (installed.ancestry.clone(), installed.floor.clone());
         // From here on, a restart may find the new state.
         keys.generation.stays(true);
         if let Err(error) = self.go_on(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
@@ -233,7 +233,7 @@ impl CommitState {
         }
         self.keys.generation.stays(false);
         (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
-        Ok(adopted)
+        Ok(installed)
     }
 }
 
@@ -373,20 +373,20 @@ impl Storage for DiskStorage {
     }
 
     fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
-        // Waits for a state that is being adopted: the builder must not begin from one that is about to be replaced.
+        // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
         Ok(Box::new(DiskStateBuilder::begin(self.sources.clone(), &self.home, peer, basis, commits)?))
     }
 
-    fn adopt(&self, builder: Box<dyn StateBuilder>) -> Result<Adopted, StorageError> {
+    fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError> {
         let Ok(builder) = (builder as Box<dyn Any>).downcast::<DiskStateBuilder>() else {
-            return Err(StorageError::Engine("a state of another store can't be adopted".to_owned()));
+            return Err(StorageError::Engine("a state of another store can't be installed".to_owned()));
         };
         let mut commits = self.lock_commits()?;
         builder.check(&self.sources)?;
-        let adopted = commits.adopt(*builder, self.home.options)?;
+        let installed = commits.install(*builder, self.home.options)?;
         self.publish(&commits);
-        Ok(adopted)
+        Ok(installed)
     }
 
     fn log_id(&self) -> LogId {

@@ -13,7 +13,7 @@ use crate::causality::{Dot, VersionVector};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::replica::{Checkpoint, Key, Siblings};
-use crate::storage::{BatchLimit, KeyPiece, Snapshot, StorageError};
+use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
 
 pub(super) struct DiskSnapshot {
     instant: ReadVersion,
@@ -183,8 +183,8 @@ impl Snapshot for DiskSnapshot {
         Ok(keys)
     }
 
-    fn piece(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyPiece, StorageError> {
-        let mut piece = KeyPiece::default();
+    fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
+        let mut chunk = KeyChunk::default();
         let mut room = limit.room();
         for record in self.records(&[], "", after) {
             let (key, value) = record?;
@@ -194,12 +194,12 @@ impl Snapshot for DiskSnapshot {
                 false => format::siblings::encode(&siblings).into(),
             };
             if !room.takes(key.len() + whole.len()) {
-                return Ok(piece);
+                return Ok(chunk);
             }
-            piece.keys.push((key.to_owned(), whole));
+            chunk.keys.push((key.to_owned(), whole));
         }
-        piece.is_last = true;
-        Ok(piece)
+        chunk.is_last = true;
+        Ok(chunk)
     }
 
     fn conflicts(

@@ -18,7 +18,7 @@ use super::replayed::ReplayedChanges;
 use super::snapshot::DiskSnapshot;
 use crate::causality::VersionVector;
 use crate::format;
-use crate::replica::{Adopted, Checkpoint, IncomingState, Key, Siblings};
+use crate::replica::{Checkpoint, IncomingState, InstalledState, Key, Siblings};
 use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, LogHold, LogHolds, MergeBase, PeerState, StateBuilder, StorageError, StoredOp};
 
@@ -67,7 +67,7 @@ impl DiskStateBuilder {
             MergeBase::Log => (IncomingState::on_log(floor, *position, ancestry, peer)?, None),
         };
         let hold = sources.holds.hold(|| incoming.position());
-        // From here on, older builders can't be adopted any more.
+        // From here on, older builders can't be installed any more.
         let number = sources.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
         let generation = home.create(number)?;
@@ -119,21 +119,21 @@ impl DiskStateBuilder {
     /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `floor`.
     /// No commit may come meanwhile.
     ///
-    /// Also returns what the replica adopts, and the checkpoint that is stored. The stored one has this node's own
+    /// Also returns what the replica installs, and the checkpoint that is stored. The stored one has this node's own
     /// clock reading, because a restart continues from it: a peer's may be far ahead of the time.
     pub(super) fn finish(
         mut self,
         own: &Checkpoint,
         floor: &VersionVector,
-    ) -> Result<(Generation, Adopted, Checkpoint), StorageError> {
+    ) -> Result<(Generation, InstalledState, Checkpoint), StorageError> {
         self.incoming.check_whole()?;
         self.bring_up(own.position)?;
-        let adopted = self.incoming.adopted(own, floor)?;
-        let stored = Checkpoint { hlc: own.hlc, ..adopted.checkpoint.clone() };
+        let installed = self.incoming.installed(own, floor)?;
+        let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
         let engine = self.generation.engine();
         engine.set_aside(&stored);
         engine.wait_for_tables()?;
-        Ok((self.generation, adopted, stored))
+        Ok((self.generation, installed, stored))
     }
 }
 
@@ -153,7 +153,7 @@ impl StateBuilder for DiskStateBuilder {
         self.check(&self.sources)?;
         self.incoming.check_whole()?;
         let brought = self.bring_up(self.sources.published.load().position())?;
-        // Adopting the state flushes all of it. This leaves little for then.
+        // Installing the state flushes all of it. This leaves little for then.
         self.generation.engine().set_part_aside();
         self.generation.engine().wait_for_tables()?;
         Ok(brought)

@@ -49,7 +49,7 @@ impl MemoryLog {
         }
     }
 
-    /// Continues after the position of an adopted state.
+    /// Continues after the position of an installed state.
     pub(super) fn leap(&mut self, position: u64) {
         self.closed.extend(self.open.take());
         self.start = position;

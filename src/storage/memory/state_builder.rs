@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{MemoryDisk, MemoryState, MemoryStorage};
 use crate::format;
-use crate::replica::{Adopted, Checkpoint, IncomingState, Key, Siblings};
+use crate::replica::{Checkpoint, IncomingState, InstalledState, Key, Siblings};
 use crate::storage::{LogHold, MergeBase, PeerState, StateBuilder, StorageError};
 
 pub(super) struct MemoryStateBuilder {
@@ -37,20 +37,20 @@ impl MemoryStateBuilder {
         Ok(Self { store: store.clone(), number, own, hold, keys: BTreeMap::new(), incoming })
     }
 
-    /// Returns the keys and what the replica adopts, if this is the store's last builder and has caught up.
+    /// Returns the keys and what the replica installs, if this is the store's last builder and has caught up.
     pub(super) fn finish(
         self,
         store: &MemoryStorage,
         disk: &MemoryDisk,
-    ) -> Result<(BTreeMap<Key, Siblings>, Adopted), StorageError> {
+    ) -> Result<(BTreeMap<Key, Siblings>, InstalledState), StorageError> {
         if !Arc::ptr_eq(&self.store.disk, &store.disk) || self.number != disk.fills {
             return Err(StorageError::Engine("another state was begun since this one".to_owned()));
         }
         if self.incoming.position() != disk.state.checkpoint.position {
-            return Err(StorageError::Engine("a commit came while a state was adopted".to_owned()));
+            return Err(StorageError::Engine("a commit came while a state was installed".to_owned()));
         }
-        let adopted = self.incoming.adopted(&disk.state.checkpoint, &disk.floor)?;
-        Ok((self.keys, adopted))
+        let installed = self.incoming.installed(&disk.state.checkpoint, &disk.floor)?;
+        Ok((self.keys, installed))
     }
 }
 

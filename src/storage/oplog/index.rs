@@ -46,13 +46,13 @@ pub(super) struct LogIndex {
     leap: Option<StateLeap>,
 }
 
-/// The place where another node's state was adopted. The log never had the ops that came with the state, so an origin
+/// The place where another node's state was installed. The log never had the ops that came with the state, so an origin
 /// may have a gap here. Its ops before the gap are of no use any more, and count as gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StateLeap {
     /// The first segment after it.
     segment: u64,
-    /// The version vector of the adopted state.
+    /// The version vector of the installed state.
     vector: VersionVector,
 }
 
@@ -63,7 +63,7 @@ impl FromIterator<(Origin, OriginIndex)> for LogIndex {
 }
 
 impl LogIndex {
-    /// Notes that the segments from this one on come after an adopted state.
+    /// Notes that the segments from this one on come after an installed state.
     pub(super) fn leap(&mut self, segment: u64, vector: VersionVector) {
         self.leap = Some(StateLeap { segment, vector });
     }
@@ -174,7 +174,7 @@ impl LogIndex {
     }
 }
 
-/// Whether an op continues its origin after an adopted state, and not after the last op in the log.
+/// Whether an op continues its origin after an installed state, and not after the last op in the log.
 fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64) -> Result<bool, StorageError> {
     let last = known.last;
     if dot.counter == last + 1 {

@@ -297,7 +297,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Continues after `position` in a new segment, whose base is the end of the log or an adopted state. After an
+    /// Continues after `position` in a new segment, whose base is the end of the log or an installed state. After an
     /// error, the segment may exist: see [`may_have_gone_on`](Self::may_have_gone_on). If not, commits can be appended
     /// as before.
     pub(super) fn go_on(&mut self, position: u64, base: Base) -> Result<(), StorageError> {

@@ -95,7 +95,7 @@ impl Subject {
         assert_eq!(self.log.size(), LogSize { ops: self.all.len() as u64, bytes });
     }
 
-    /// Continues after an adopted state, which includes these ops.
+    /// Continues after an installed state, which includes these ops.
     fn leap(&mut self, position: u64, ops: &[(Origin, u64)]) {
         self.checkpoint.vector = ops.iter().map(|(origin, counter)| origin.dot(*counter)).collect();
         (self.checkpoint.position, self.committed) = (position, self.checkpoint.clone());

@@ -153,7 +153,7 @@ async fn a_node_that_was_away_for_too_long_is_caught_up_while_all_are_used() {
     for node in 0..3 {
         let log = cluster.nodes[node].log();
         let lines = log.lines().filter(|line| line.contains("whole state") || line.contains("a peer's state")).count();
-        assert!(lines <= 8, "a line when it begins and ends, not for each piece:\n{log}");
+        assert!(lines <= 8, "a line when it begins and ends, not for each chunk:\n{log}");
     }
 }
 

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, STATE_CALL};
+use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
 use causeway::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -125,7 +125,7 @@ fn forgeries(caught: &Caught) -> Vec<(&'static str, Caught, &'static str)> {
         ("garbage", Caught { proof: Some("v1 let me in".into()), ..caught.clone() }, "malformed"),
         ("another secret", signed_by(keyring(OTHER, "causeway"), CALL), "unknown-key"),
         ("another cluster's name", signed_by(keyring(SECRET, "other"), CALL), "unknown-key"),
-        ("another path", at(STATE_CALL), "wrong-mac"),
+        ("another path", at(TRANSFER_CALL), "wrong-mac"),
         ("as a hello", at(HELLO_CALL), "wrong-mac"),
         ("as a question", at(FACTS_CALL), "wrong-mac"),
         ("with a query", at(&format!("{CALL}?x=1")), "wrong-mac"),

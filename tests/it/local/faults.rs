@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use causeway::causality::VersionVector;
-use causeway::replica::{Adopted, Append, Checkpoint, KeyStates, OpRange, Siblings, Unreadable};
+use causeway::replica::{Append, Checkpoint, InstalledState, KeyStates, OpRange, Siblings, Unreadable};
 use causeway::storage::{
-    BatchLimit, Damage, DiskSpace, KeyPiece, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
+    BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoredOp,
 };
 
@@ -110,8 +110,8 @@ impl Storage for Faulty {
         self.inner.damage()
     }
 
-    fn adopt(&self, fill: Box<dyn StateBuilder>) -> Result<Adopted, StorageError> {
-        self.inner.adopt(fill)
+    fn install(&self, fill: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError> {
+        self.inner.install(fill)
     }
 
     fn log_id(&self) -> LogId {
@@ -151,7 +151,7 @@ impl Snapshot for UnreadableSnapshot {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
     }
 
-    fn piece(&self, _: Option<&str>, _: BatchLimit) -> Result<KeyPiece, StorageError> {
+    fn chunk(&self, _: Option<&str>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
     }
 

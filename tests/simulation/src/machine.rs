@@ -10,7 +10,7 @@ use crate::Micros;
 use crate::schedule::Settings;
 use crate::volume::{Commit, Volume};
 use crate::world::Happening;
-use crate::world::states::{Adoption, Filled, Sending, Waiting};
+use crate::world::states::{Filled, Installation, Sending, Waiting};
 
 /// The wall-clock time at which simulations begin.
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -71,13 +71,13 @@ pub struct Process {
     pub pushes: BTreeMap<RequestId, Waiting>,
     /// For each link, the state transfer to that peer.
     pub sending: Vec<Option<Sending>>,
-    /// How many pieces of its state were sent to a peer although the log had all ops that the peer lacked.
-    pub needless_pieces: u64,
+    /// How many chunks of its state were sent to a peer although the log had all ops that the peer lacked.
+    pub needless_chunks: u64,
     /// The incoming state transfer.
     pub filling: Option<Filled>,
-    /// A complete incoming state: it waits for the disk, or the disk is adopting it.
-    pub adoption: Option<Adoption>,
-    /// Writes and pushes that wait until the adoption is over.
+    /// A complete incoming state: it waits for the disk, or the disk is installing it.
+    pub installation: Option<Installation>,
+    /// Writes and pushes that wait until the installation is over.
     pub held_back: VecDeque<Happening>,
     /// When to check next whether the log can be trimmed.
     pub next_trim: Micros,
@@ -131,9 +131,9 @@ impl Machine {
             writes: BTreeMap::new(),
             pushes: BTreeMap::new(),
             sending,
-            needless_pieces: 0,
+            needless_chunks: 0,
             filling: None,
-            adoption: None,
+            installation: None,
             held_back: VecDeque::new(),
             next_trim: 0,
             tries,

@@ -33,8 +33,8 @@ pub struct Letter {
 pub enum Kind {
     /// A push of ops, or a digest.
     Push,
-    /// A piece of the sender's state: the id of the state transfer, and the key after which the piece begins.
-    Piece(u64, Option<Key>),
+    /// A chunk of the sender's state: the id of the state transfer, and the key after which the chunk begins.
+    Chunk(u64, Option<Key>),
 }
 
 /// The connections between machines.

@@ -45,8 +45,8 @@ pub struct Settings {
     pub siblings: usize,
     /// The most closed runs that a node keeps of its log. `None`: logs are not trimmed.
     pub log_runs: Option<usize>,
-    /// The most keys in a piece of a state transfer.
-    pub piece_keys: usize,
+    /// The most keys in a chunk of a state transfer.
+    pub chunk_keys: usize,
     /// How many idle peers a node sends a digest to in one interval. If it has more, they take turns.
     pub digests_an_interval: usize,
 }
@@ -150,8 +150,8 @@ pub enum Fault {
     Replay(usize),
     /// Makes the node's address lead to the second process with its id, if there is one.
     ReachTwin(usize),
-    /// Lets this many pieces of state transfers pass the point, on any nodes. Then does the blow to the sender and the
-    /// receiver of the next piece, and undoes it after the given time.
+    /// Lets this many chunks of state transfers pass the point, on any nodes. Then does the blow to the sender and the
+    /// receiver of the next chunk, and undoes it after the given time.
     Ambush(usize, Point, Blow, Micros),
 }
 
@@ -185,7 +185,7 @@ fn settings(rng: &mut Rng) -> Settings {
         waiting_ops: *pick(rng, &[2, 8, 1_000, 1_000]),
         siblings: *pick(rng, &[3, 64]),
         log_runs: None,
-        piece_keys: 1,
+        chunk_keys: 1,
         digests_an_interval: 8,
     }
 }

@@ -9,7 +9,8 @@ use causeway_protocol::causality::{Ancestry, Dot, Origin, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::format::state::StateHead;
 use causeway_protocol::replica::{
-    Adopted, Append, Checkpoint, IncomingState, Key, KeyStates, OpRange, PeerState, Recovered, Siblings, Unreadable,
+    Append, Checkpoint, IncomingState, InstalledState, Key, KeyStates, OpRange, PeerState, Recovered, Siblings,
+    Unreadable,
 };
 
 use crate::Micros;
@@ -182,25 +183,25 @@ impl Volume {
     }
 
     /// Up to `limit` encoded keys after a key, and whether these are the last.
-    pub fn piece(&self, after: Option<&str>, limit: usize) -> (Vec<(String, Vec<u8>)>, bool) {
+    pub fn chunk(&self, after: Option<&str>, limit: usize) -> (Vec<(String, Vec<u8>)>, bool) {
         let mut behind = self.keys.range::<str, _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        let piece = behind.by_ref().take(limit).map(|(key, bytes)| (key.to_string(), bytes.clone())).collect();
-        (piece, behind.next().is_none())
+        let chunk = behind.by_ref().take(limit).map(|(key, bytes)| (key.to_string(), bytes.clone())).collect();
+        (chunk, behind.next().is_none())
     }
 
     /// Replaces the state with the merged one, after it applied the rest of the log. This is atomic.
-    pub fn adopt(&mut self, mut fill: Fill) -> Adopted {
+    pub fn install(&mut self, mut fill: Fill) -> InstalledState {
         fill.catch_up(self);
         let own = self.checkpoint();
-        assert_eq!(fill.filling.position(), own.position, "a commit came while a state was adopted");
-        let adopted = fill.filling.adopted(&own, &self.floor).expect("the log has all that came since it began");
+        assert_eq!(fill.filling.position(), own.position, "a commit came while a state was installed");
+        let installed = fill.filling.installed(&own, &self.floor).expect("the log has all that came since it began");
         self.keys = fill.keys;
-        self.parents = adopted.ancestry.iter().map(|(of, parents)| (of, format::ancestry::encode(parents))).collect();
-        self.checkpoint = Some(format::checkpoint::encode(&adopted.checkpoint));
-        self.floor = adopted.floor.clone();
+        self.parents = installed.ancestry.iter().map(|(of, parents)| (of, format::ancestry::encode(parents))).collect();
+        self.checkpoint = Some(format::checkpoint::encode(&installed.checkpoint));
+        self.floor = installed.floor.clone();
         // The next commit opens a new run.
         self.commits = 0;
-        adopted
+        installed
     }
 }
 
@@ -236,7 +237,7 @@ impl Fill {
 
     /// Merges the peer's next keys: all that it has up to `through`. `None` means that these are its last.
     pub fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) {
-        self.filling.check(&keys, through).expect("pieces are taken in order");
+        self.filling.check(&keys, through).expect("chunks are taken in order");
         let from = self.filling.through().map_or(Bound::Unbounded, Bound::Excluded);
         let own = self.own.range::<str, _>((from, Bound::Unbounded));
         let own = own.take_while(|(key, _)| through.is_none_or(|through| &***key <= through));
@@ -251,7 +252,7 @@ impl Fill {
 
     /// Applies the ops that were logged since the merge began.
     pub fn catch_up(&mut self, volume: &Volume) {
-        self.filling.check_whole().expect("pieces are taken up to the last");
+        self.filling.check_whole().expect("chunks are taken up to the last");
         for (position, _, bytes) in volume.log_after(self.filling.position()) {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {

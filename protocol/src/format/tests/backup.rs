@@ -29,8 +29,8 @@ pub(super) fn parts(head: &BackupHead, keys: &Keys, at_once: usize) -> Vec<Vec<u
 pub(super) fn read(bytes: &[u8], at_a_time: usize) -> Result<(BackupHead, Keys), FormatError> {
     let mut reader = BackupReader::default();
     let (mut head, mut found) = (None, Vec::new());
-    for piece in bytes.chunks(at_a_time) {
-        reader.add(piece);
+    for chunk in bytes.chunks(at_a_time) {
+        reader.add(chunk);
         while let Some(part) = reader.next_part()? {
             match part {
                 BackupPart::Head(first) => head = Some(*first),

@@ -216,6 +216,6 @@ fn each_freedom_of_cbor_is_refused() {
         assert_eq!(op::decode(&sealed(&payload)), Err(expected), "{how}");
         check(&sealed(&payload));
     }
-    let in_pieces = [&[6, TEXT << 5 | INDEFINITE, TEXT << 5 | 1, b'k', BREAK][..]].concat();
-    assert!(matches!(op::decode(&sealed(&with(3, &in_pieces))), Err(FormatError::Malformed { .. })));
+    let in_chunks = [&[6, TEXT << 5 | INDEFINITE, TEXT << 5 | 1, b'k', BREAK][..]].concat();
+    assert!(matches!(op::decode(&sealed(&with(3, &in_chunks))), Err(FormatError::Malformed { .. })));
 }

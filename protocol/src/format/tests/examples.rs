@@ -12,7 +12,7 @@ use crate::format::report::{
     DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport, UnknownMember,
     WriteReceipt,
 };
-use crate::format::state::{PieceOutcome, StateAnswer, StateHead, StatePiece};
+use crate::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
     Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
     TraceContext,
@@ -132,10 +132,10 @@ pub(super) fn answer() -> PushAnswer {
     }
 }
 
-pub(super) fn piece() -> StatePiece {
+pub(super) fn chunk() -> TransferChunk {
     let mut ancestry = Ancestry::new();
     ancestry.insert(op().dot.origin, &parents());
-    StatePiece {
+    TransferChunk {
         push: push(),
         transfer: 0x7e57_7e57_7e57_7e57,
         after: None,
@@ -146,27 +146,27 @@ pub(super) fn piece() -> StatePiece {
 }
 
 pub(super) fn backup_head() -> BackupHead {
-    let StatePiece { head, .. } = piece();
+    let TransferChunk { head, .. } = chunk();
     BackupHead {
         cluster: "causeway".to_owned(),
         node: NodeId(1),
         taken: WallMs(1_764_000_000_000),
-        state: head.expect("it is the first piece"),
+        state: head.expect("it is the first chunk"),
     }
 }
 
 /// The head and the keys of a backup.
 pub(super) fn backup() -> (BackupHead, Vec<(Key, Siblings)>) {
-    (backup_head(), piece().keys)
+    (backup_head(), chunk().keys)
 }
 
-pub(super) fn state_answers() -> [StateAnswer; 4] {
-    let answered = |taken| StateAnswer { answer: answer(), taken };
+pub(super) fn state_answers() -> [ChunkAnswer; 4] {
+    let answered = |taken| ChunkAnswer { answer: answer(), taken };
     [
-        answered(PieceOutcome::Busy { with: NodeId(2) }),
-        answered(PieceOutcome::UpTo(Some("grün".into()))),
-        answered(PieceOutcome::UpTo(None)),
-        answered(PieceOutcome::All),
+        answered(ChunkOutcome::Busy { with: NodeId(2) }),
+        answered(ChunkOutcome::UpTo(Some("grün".into()))),
+        answered(ChunkOutcome::UpTo(None)),
+        answered(ChunkOutcome::All),
     ]
 }
 

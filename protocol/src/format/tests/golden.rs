@@ -5,7 +5,7 @@
 
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
-use super::state::write_piece;
+use super::state::write_chunk;
 use crate::causality::CausalContext;
 use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state, token};
 use crate::replica::{Protocol, Push, PushAnswer, Statement};
@@ -41,7 +41,7 @@ golden!(identity, examples::identity(), identity::encode, identity::decode);
 golden!(question, examples::question(), report::encode_question, report::decode_question);
 golden!(facts, examples::facts(), report::encode_facts, report::decode_facts);
 golden!(facts_of_transfers, "protocol2", examples::facts_of_transfers(), report::encode_facts, report::decode_facts);
-golden!(state_piece, "protocol2", examples::piece(), write_piece, state::decode_piece);
+golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });

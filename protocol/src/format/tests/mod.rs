@@ -35,9 +35,9 @@ const DECODERS: [(&str, Decode); 14] = [
     ("rejection", |bytes| message::decode_rejection(bytes).map(drop)),
     ("question", |bytes| report::decode_question(bytes).map(drop)),
     ("facts", |bytes| report::decode_facts(bytes).map(drop)),
-    ("piece of a state", |bytes| super::state::decode_piece(bytes).map(drop)),
+    ("chunk of a state", |bytes| super::state::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| super::backup::decode_part(bytes).map(drop)),
-    ("answer to a piece", |bytes| super::state::decode_answer(bytes).map(drop)),
+    ("answer to a chunk", |bytes| super::state::decode_answer(bytes).map(drop)),
 ];
 
 proptest! {

@@ -12,7 +12,7 @@ use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, SeenOp
 use crate::format::MAX_COUNTER;
 use crate::format::backup::BackupHead;
 use crate::format::base::Base;
-use crate::format::state::{PieceOutcome, StateAnswer, StateHead, StatePiece};
+use crate::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
     Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
     TraceContext,
@@ -146,7 +146,7 @@ fn any_ancestry() -> impl Strategy<Value = Ancestry> {
     })
 }
 
-pub(super) fn any_piece() -> impl Strategy<Value = StatePiece> {
+pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
     let head = (any_vector(), any_ancestry(), any::<u64>());
     let keys = btree_map("\\PC{1,20}", any_siblings(), 0..5);
     (any_push(), any::<u64>(), head, any::<(bool, bool)>(), keys).prop_map(|(push, transfer, head, is, keys)| {
@@ -155,7 +155,7 @@ pub(super) fn any_piece() -> impl Strategy<Value = StatePiece> {
         let (vector, ancestry, all) = head;
         let after = (!is_first && !keys.is_empty()).then(|| keys.remove(0).0);
         let head = after.is_none().then_some(StateHead { vector, ancestry, keys: all });
-        StatePiece { push, transfer, after, head, is_last: is_last || keys.is_empty(), keys }
+        TransferChunk { push, transfer, after, head, is_last: is_last || keys.is_empty(), keys }
     })
 }
 
@@ -172,13 +172,13 @@ pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Key, Siblings)>> {
     keys.prop_map(|keys| keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect())
 }
 
-pub(super) fn any_state_answer() -> impl Strategy<Value = StateAnswer> {
+pub(super) fn any_state_answer() -> impl Strategy<Value = ChunkAnswer> {
     let taken = prop_oneof![
-        any::<u32>().prop_map(|with| PieceOutcome::Busy { with: NodeId(with) }),
-        option::of(any_text()).prop_map(PieceOutcome::UpTo),
-        Just(PieceOutcome::All),
+        any::<u32>().prop_map(|with| ChunkOutcome::Busy { with: NodeId(with) }),
+        option::of(any_text()).prop_map(ChunkOutcome::UpTo),
+        Just(ChunkOutcome::All),
     ];
-    (any_answer(), taken).prop_map(|(answer, taken)| StateAnswer { answer, taken })
+    (any_answer(), taken).prop_map(|(answer, taken)| ChunkAnswer { answer, taken })
 }
 
 pub(super) fn any_rejection() -> impl Strategy<Value = Rejection> {

@@ -27,11 +27,11 @@ fn a_peer_that_wants_a_state_gets_it_though_it_lacks_nothing_and_until_it_does_n
         let receiver = Statement { wants_state, ..wants(number) };
         let (implied, missing) = (Vec::new(), Vec::new());
         let answer = PushAnswer { receiver, implied, missing, redundant: 0, duplicate_ms: None };
-        Input::StateAnswered { link: LinkId(0), answer, taken }
+        Input::ChunkAnswered { link: LinkId(0), answer, taken }
     };
     let effects = lone.feed(answered(2, true, true));
-    assert!(sent(&effects).is_some_and(|send| send.state), "the next piece: {effects:?}");
-    // The peer is busy with another node's state. It still gets ops, and is offered a piece again later.
+    assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
+    // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
     assert!(sent(&lone.feed(answered(3, false, true))).is_none());
     let write = Write { entries: vec![("k".into(), None)], replaces: Replaces::Held, trace: None, once: None };
     drop(lone.feed(Input::Write { request: RequestId(0), write }));
@@ -62,7 +62,7 @@ fn a_damaged_node_says_so_and_sends_no_state() {
     assert!(sent(&effects).is_some_and(|send| send.state && !send.push.sender.wants_state), "{effects:?}");
 }
 
-/// The peer answers digests, so it is not away. Without a pause, it would get pieces as fast as it refuses them.
+/// The peer answers digests, so it is not away. Without a pause, it would get chunks as fast as it refuses them.
 #[test]
 fn a_peer_that_does_not_take_a_state_is_offered_it_again_after_a_while() {
     let mut lone = Lone::new(Some(PEER));

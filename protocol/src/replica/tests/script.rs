@@ -165,7 +165,7 @@ impl Names {
             Letter::State { from, to, push, .. } => {
                 format!("n{from} → n{to} state, holds {}", self.dots(push.sender.vector.entries()))
             }
-            Letter::StateAnswer { from, to, answer, .. } => {
+            Letter::ChunkAnswer { from, to, answer, .. } => {
                 format!("n{from} → n{to} answer to state, {}", self.answer(answer))
             }
         }

@@ -41,7 +41,7 @@ pub(super) enum Letter {
         carried: Vec<Dot>,
         push: Push,
     },
-    /// A whole state at once. Transfer in pieces is tested with the stores.
+    /// A whole state at once. Transfer in chunks is tested with the stores.
     State {
         from: usize,
         to: usize,
@@ -49,7 +49,7 @@ pub(super) enum Letter {
         push: Push,
         state: Box<State>,
     },
-    StateAnswer {
+    ChunkAnswer {
         from: usize,
         to: usize,
         link: LinkId,
@@ -78,7 +78,7 @@ impl Letter {
             Letter::Push { from, to, .. }
             | Letter::Answer { from, to, .. }
             | Letter::State { from, to, .. }
-            | Letter::StateAnswer { from, to, .. } => (*from, *to),
+            | Letter::ChunkAnswer { from, to, .. } => (*from, *to),
         }
     }
 
@@ -86,7 +86,7 @@ impl Letter {
     fn sender(&self) -> (usize, LinkId) {
         match self {
             Letter::Push { from, link, .. } | Letter::State { from, link, .. } => (*from, *link),
-            Letter::Answer { to, link, .. } | Letter::StateAnswer { to, link, .. } => (*to, *link),
+            Letter::Answer { to, link, .. } | Letter::ChunkAnswer { to, link, .. } => (*to, *link),
         }
     }
 }
@@ -247,7 +247,7 @@ impl World {
     }
 
     /// Merges a state as the shell and the store do.
-    fn adopt(&mut self, id: usize, state: State) {
+    fn install(&mut self, id: usize, state: State) {
         self.persist(id);
         let Node { keys, recovered, .. } = &mut self.nodes[id];
         let Checkpoint { vector, position, hlc, .. } = &recovered.checkpoint;
@@ -258,10 +258,11 @@ impl World {
             keys.insert(key, siblings);
             Ok(())
         });
-        let adopted = filling.adopted(&recovered.checkpoint, &recovered.floor).expect("nothing came since it began");
-        recovered.checkpoint = Checkpoint { hlc: *hlc, ..adopted.checkpoint.clone() };
-        (recovered.ancestry, recovered.floor) = (adopted.ancestry.clone(), adopted.floor.clone());
-        self.feed(id, Input::Adopted(Box::new(adopted)));
+        let installed =
+            filling.installed(&recovered.checkpoint, &recovered.floor).expect("nothing came since it began");
+        recovered.checkpoint = Checkpoint { hlc: *hlc, ..installed.checkpoint.clone() };
+        (recovered.ancestry, recovered.floor) = (installed.ancestry.clone(), installed.floor.clone());
+        self.feed(id, Input::Installed(Box::new(installed)));
     }
 
     pub(super) fn fail_commit(&mut self, id: usize) {
@@ -293,7 +294,7 @@ impl World {
                 self.feed(to, Input::Push { request, push });
             }
             Letter::State { from, to, link, push, state } => {
-                self.adopt(to, *state);
+                self.install(to, *state);
                 self.next_request += 1;
                 let request = RequestId(self.next_request);
                 self.feed(to, Input::Push { request, push });
@@ -302,10 +303,10 @@ impl World {
                     _ => None,
                 });
                 let answer = answer.expect("it is not a push with ops");
-                self.letters.push_back(Letter::StateAnswer { from: to, to: from, link, answer });
+                self.letters.push_back(Letter::ChunkAnswer { from: to, to: from, link, answer });
             }
-            Letter::StateAnswer { to, link, answer, .. } => {
-                self.feed(to, Input::StateAnswered { link, answer, taken: true });
+            Letter::ChunkAnswer { to, link, answer, .. } => {
+                self.feed(to, Input::ChunkAnswered { link, answer, taken: true });
             }
             Letter::Answer { to, link, carried, outcome, .. } => self.feed(
                 to,

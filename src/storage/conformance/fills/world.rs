@@ -1,11 +1,13 @@
-//! Two nodes, one of which adopts the other's state. Both do random things before, during and after the transfer.
+//! Two nodes, one of which installs the other's state. Both do random things before, during and after the transfer.
 
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
 use super::super::{ALL, MergeBase, Subject, VersionVector, range};
-use super::{Adopted, Append, Checkpoint, KEYS, KeyStates, LEAP, Node, Origin, Storage, commit, content, format};
+use super::{
+    Append, Checkpoint, InstalledState, KEYS, KeyStates, LEAP, Node, Origin, Storage, commit, content, format,
+};
 use crate::storage::{StateBuilder, StorageError};
 
 /// A step of one node or of both.
@@ -50,8 +52,8 @@ fn take(step: &Step, node: &mut Node, other: &Node) -> Vec<Append> {
 #[derive(Clone, Debug)]
 pub(super) struct Script {
     pub(super) before: Vec<(bool, Step)>,
-    /// The number of keys in each piece, and this node's step after it.
-    pieces: Vec<(usize, Option<Step>)>,
+    /// The number of keys in each chunk, and this node's step after it.
+    chunks: Vec<(usize, Option<Step>)>,
     catches_up: bool,
     /// Whether this node's keys can't be read.
     on_log: bool,
@@ -62,12 +64,12 @@ pub(super) struct Script {
 
 pub(super) fn script() -> impl Strategy<Value = Script> {
     let steps = || proptest::collection::vec((any::<bool>(), step()), 0..25);
-    let pieces = proptest::collection::vec((0..4usize, proptest::option::of(step())), 8);
+    let chunks = proptest::collection::vec((0..4usize, proptest::option::of(step())), 8);
     let between = proptest::collection::vec(step(), 0..4);
-    (steps(), pieces, any::<[bool; 3]>(), between, steps()).prop_map(
-        |(before, pieces, [catches_up, on_log, reopens], between, after)| Script {
+    (steps(), chunks, any::<[bool; 3]>(), between, steps()).prop_map(
+        |(before, chunks, [catches_up, on_log, reopens], between, after)| Script {
             before,
-            pieces,
+            chunks,
             catches_up,
             on_log,
             between,
@@ -106,15 +108,15 @@ impl<S: Subject> World<S> {
         commit(self.store(), &appends, &self.own);
     }
 
-    /// Transfers the peer's present state and adopts it.
-    pub(super) fn adopt(&mut self, script: &Script) -> Adopted {
+    /// Transfers the peer's present state and installs it.
+    pub(super) fn install(&mut self, script: &Script) -> InstalledState {
         let peer = self.peer.clone();
         let mut builder = self.begin(&peer, script.on_log);
         let mut keys = peer.keys();
-        for (count, step) in &script.pieces {
-            let piece: Vec<_> = keys.drain(..keys.len().min(*count)).collect();
-            if let Some((through, _)) = piece.last().cloned() {
-                builder.put(piece, Some(&through)).unwrap();
+        for (count, step) in &script.chunks {
+            let chunk: Vec<_> = keys.drain(..keys.len().min(*count)).collect();
+            if let Some((through, _)) = chunk.last().cloned() {
+                builder.put(chunk, Some(&through)).unwrap();
             }
             step.iter().for_each(|step| self.own_step(step));
         }
@@ -124,22 +126,22 @@ impl<S: Subject> World<S> {
         }
         script.between.iter().for_each(|step| self.own_step(step));
         let floor = self.expected_floor(&peer);
-        let adopted = self.store().adopt(builder).unwrap();
+        let installed = self.store().install(builder).unwrap();
         // The result must equal that of delivering the peer's ops.
         let mut delivered = self.own.clone();
         let missed = delivered.lacks(&peer, usize::MAX);
         missed.into_iter().for_each(|op| drop(delivered.deliver(op)));
         let Checkpoint { vector, totals, hlc, .. } = delivered.checkpoint.clone();
-        let Adopted { checkpoint, ancestry, .. } = &adopted;
+        let InstalledState { checkpoint, ancestry, .. } = &installed;
         assert_eq!((&checkpoint.vector, checkpoint.totals, ancestry), (&vector, totals, &delivered.ancestry));
         assert!(checkpoint.hlc <= hlc.max(peer.checkpoint.hlc) && checkpoint.hlc >= self.own.checkpoint.hlc);
         assert!(checkpoint.position > self.own.checkpoint.position + LEAP / 2);
         assert_eq!(content(self.store().snapshot().unwrap().keys("", None, 99).unwrap()), content(delivered.keys()));
-        assert!(ancestry.includes(&adopted.floor, &floor), "{} lacks some of {floor}", adopted.floor);
+        assert!(ancestry.includes(&installed.floor, &floor), "{} lacks some of {floor}", installed.floor);
         let (hlc, log) = (self.own.checkpoint.hlc, std::mem::take(&mut self.own.log));
-        self.own.adopt(&adopted, self.store.as_ref().unwrap());
+        self.own.install(&installed, self.store.as_ref().unwrap());
         (self.own.checkpoint.hlc, self.own.log) = (hlc, log);
-        adopted
+        installed
     }
 
     fn begin(&self, peer: &Node, on_log: bool) -> Box<dyn StateBuilder> {
@@ -169,7 +171,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Checks that all views of the store match the node, and that the log has the ops it should.
-    pub(super) fn check(&self, adopted: &Adopted) {
+    pub(super) fn check(&self, installed: &InstalledState) {
         let (store, own) = (self.store(), &self.own);
         let snapshot = store.snapshot().unwrap();
         assert_eq!(*snapshot.vector(), own.checkpoint.vector);
@@ -183,12 +185,12 @@ impl<S: Subject> World<S> {
         let conflicts: Vec<_> = held.into_iter().filter(|(_, siblings)| siblings.len() > 1).collect();
         assert_eq!(snapshot.conflicts("", None, 99).unwrap(), conflicts);
         // The log has all later ops without a gap, and each earlier one that the floor does not cover.
-        assert_eq!(store.log_start(), adopted.checkpoint.position);
+        assert_eq!(store.log_start(), installed.checkpoint.position);
         let since = store.ops_after(0, ALL).unwrap();
-        let positions = adopted.checkpoint.position + 1..=own.checkpoint.position;
+        let positions = installed.checkpoint.position + 1..=own.checkpoint.position;
         assert!(since.iter().map(|op| op.position).eq(positions));
         let (ops, ancestry) = (&own.log, &own.ancestry);
-        for op in ops.iter().filter(|op| !ancestry.covers(&adopted.floor, op.dot)) {
+        for op in ops.iter().filter(|op| !ancestry.covers(&installed.floor, op.dot)) {
             let found = store.ops(&[range(op.dot.origin, op.dot.counter, op.dot.counter)], ALL).unwrap();
             assert_eq!(found.len(), 1, "{} is gone", op.dot);
             assert_eq!(*found[0].bytes, format::op::encode(op));
@@ -200,11 +202,11 @@ impl<S: Subject> World<S> {
         assert_eq!(store.op_bytes(&all).unwrap(), size.bytes);
     }
 
-    pub(super) fn reopen(&mut self, adopted: &Adopted) {
+    pub(super) fn reopen(&mut self, installed: &InstalledState) {
         drop(self.store.take());
         let (store, recovered) = self.subject.open();
         self.store = Some(store);
         assert_eq!(recovered.checkpoint, self.own.checkpoint);
-        assert_eq!((recovered.ancestry, recovered.floor), (self.own.ancestry.clone(), adopted.floor.clone()));
+        assert_eq!((recovered.ancestry, recovered.floor), (self.own.ancestry.clone(), installed.floor.clone()));
     }
 }

@@ -6,7 +6,7 @@ use crate::causality::Origin;
 const OWN: Origin = Origin { node: NodeId(0), incarnation: crate::causality::Incarnation(7) };
 
 /// Each write is flushed at once, and each commit has its own log file.
-const IN_PIECES: DiskOptions = DiskOptions {
+const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
     hot_bytes: 1 << 20,
     outline_bytes: 0,
@@ -15,14 +15,14 @@ const IN_PIECES: DiskOptions = DiskOptions {
     segment_bytes: 1,
 };
 
-fn open_in_pieces(directory: &OnDisk) -> Result<(DiskStorage, Recovered), OpenError> {
-    DiskStorage::open_with(&path(directory), &identity(), IN_PIECES)
+fn open_in_chunks(directory: &OnDisk) -> Result<(DiskStorage, Recovered), OpenError> {
+    DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS)
 }
 
 /// An open store with a few commits, all of them flushed.
 fn store() -> (OnDisk, DiskStorage, Log) {
     let directory = OnDisk::new();
-    let (store, _) = open_in_pieces(&directory).unwrap();
+    let (store, _) = open_in_chunks(&directory).unwrap();
     let mut log = Log::default();
     for counter in 1..=3 {
         log.write(&store, OWN.dot(counter), &[("k", Some("v")), ("other", Some("v"))]);
@@ -70,7 +70,7 @@ fn problem_after(change: impl FnOnce(&OnDisk)) -> String {
     let (directory, store, _) = store();
     drop(store);
     change(&directory);
-    match open_in_pieces(&directory) {
+    match open_in_chunks(&directory) {
         Err(OpenError::Damaged { problem, .. }) => problem,
         Err(other) => panic!("{other:?}"),
         Ok(_) => panic!("it was opened"),
@@ -103,13 +103,13 @@ fn a_damaged_checkpoint_stops_opening() {
     let (directory, store, _) = store();
     flip_record(&store, record::CHECKPOINT);
     drop(store);
-    assert!(matches!(open_in_pieces(&directory).map(drop), Err(OpenError::Damaged { .. })));
+    assert!(matches!(open_in_chunks(&directory).map(drop), Err(OpenError::Damaged { .. })));
 }
 
 #[test]
 fn a_missing_checkpoint_is_not_an_empty_store() {
     let directory = OnDisk::new();
-    let (store, _) = open_in_pieces(&directory).unwrap();
+    let (store, _) = open_in_chunks(&directory).unwrap();
     keys(&store).engine().plant(b"k", b"a table without a checkpoint".to_vec());
     drop(store);
     let OpenError::Damaged { problem, .. } = refusal(&path(&directory)) else { panic!("refused for another reason") };
@@ -133,7 +133,7 @@ fn a_damaged_ancestry_is_refused() {
     let (directory, store, _) = store();
     put(&store, &record::ancestry(OWN, &[]).0, b"no frame".to_vec());
     drop(store);
-    match open_in_pieces(&directory).map(drop) {
+    match open_in_chunks(&directory).map(drop) {
         Err(OpenError::Damaged { problem, .. }) => {
             assert_eq!(
                 problem,
@@ -160,7 +160,7 @@ fn a_log_that_begins_too_late_is_noticed() {
     drop(store);
     fs::remove_file(&files(&directory)[0]).unwrap();
     // The keys have a later position, so nothing is missing: the log looks trimmed.
-    drop(open_in_pieces(&directory).unwrap());
+    drop(open_in_chunks(&directory).unwrap());
     fs::remove_dir_all(path(&directory).join("store/keys")).unwrap();
     let OpenError::Damaged { problem, .. } = refusal(&path(&directory)) else { panic!("refused for another reason") };
     assert_eq!(problem, "the store is damaged: its op log has positions 2 to 3, its keys are as of position 0");
@@ -183,7 +183,7 @@ fn keys_that_went_back_are_brought_up_to_the_log() {
     drop(store);
     let directory_of_keys = path(&directory).join("store/keys");
     let older = contents(&directory_of_keys);
-    let (store, _) = open_in_pieces(&directory).unwrap();
+    let (store, _) = open_in_chunks(&directory).unwrap();
     log.write(&store, OWN.dot(4), &[("k", Some("newer")), ("other", None)]);
     keys(&store).engine().wait_for_tables().unwrap();
     drop(store);
@@ -192,7 +192,7 @@ fn keys_that_went_back_are_brought_up_to_the_log() {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, bytes).unwrap();
     }
-    let (store, recovered) = open_in_pieces(&directory).unwrap();
+    let (store, recovered) = open_in_chunks(&directory).unwrap();
     assert_eq!(recovered.checkpoint, log.checkpoint);
     assert_eq!(values(&store.siblings("k").unwrap()), ["newer"]);
     assert!(store.siblings("other").unwrap().is_empty());

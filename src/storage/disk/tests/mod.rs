@@ -1,7 +1,6 @@
 //! Tests that only concern the store on disk.
 #![allow(clippy::unwrap_used)]
 
-mod adopting;
 mod crash;
 mod damage;
 mod directory_builder;
@@ -9,6 +8,7 @@ mod format_3;
 mod format_4;
 mod full_compaction;
 mod hot_keys;
+mod installing;
 mod memory;
 mod out_of_line;
 mod repair;

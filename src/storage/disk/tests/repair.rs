@@ -9,7 +9,7 @@ const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 const PEER: Origin = Origin { node: NodeId(1), incarnation: Incarnation(3) };
 
 /// Written data does not stay in memory, and each commit has its own log file.
-const IN_PIECES: DiskOptions = DiskOptions {
+const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 0,
     hot_bytes: 0,
     outline_bytes: 0,
@@ -18,13 +18,13 @@ const IN_PIECES: DiskOptions = DiskOptions {
     segment_bytes: 1,
 };
 
-fn open_in_pieces(directory: &OnDisk, options: DiskOptions) -> (DiskStorage, Recovered) {
+fn open_in_chunks(directory: &OnDisk, options: DiskOptions) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), options).unwrap()
 }
 
 /// A store with these keys, each in its own table, and its log.
 fn store(directory: &OnDisk, options: DiskOptions, keys_written: &[&str]) -> (DiskStorage, Log) {
-    let (store, _) = open_in_pieces(directory, options);
+    let (store, _) = open_in_chunks(directory, options);
     let mut log = Log::default();
     for (key, counter) in keys_written.iter().zip(1..) {
         log.write(&store, OWN.dot(counter), &[(key, Some(key))]);
@@ -70,7 +70,7 @@ fn expected(keys: &[&str]) -> Vec<(String, String)> {
 #[test]
 fn damaged_keys_are_noted_and_had_again_from_a_peer_and_the_log() {
     let directory = OnDisk::new();
-    let (store, mut log) = store(&directory, IN_PIECES, &["first key", "second key", "third key"]);
+    let (store, mut log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
     assert_eq!(store.damage(), Damage::default());
     flip_in_files(&path(&directory).join("store/keys"), "second key");
     assert!(matches!(store.snapshot().unwrap().siblings("second key"), Err(StorageError::Damaged { .. })));
@@ -86,19 +86,19 @@ fn damaged_keys_are_noted_and_had_again_from_a_peer_and_the_log() {
     builder.put(had, None).unwrap();
     while builder.catch_up().unwrap() > 0 {}
     log.write(&store, OWN.dot(40), &[("last", Some("last"))]);
-    let adopted = store.adopt(builder).unwrap();
-    assert!(adopted.ancestry.includes(&adopted.checkpoint.vector, &log.checkpoint.vector));
+    let installed = store.install(builder).unwrap();
+    assert!(installed.ancestry.includes(&installed.checkpoint.vector, &log.checkpoint.vector));
     let all = expected(&["first key", "second key", "third key", "later", "last", "theirs"]);
     assert_eq!(held(&store), all);
     assert_eq!((store.damage().keys, store.damage().log), (false, false));
     drop(store);
-    assert_eq!(held(&open_in_pieces(&directory, IN_PIECES).0), all);
+    assert_eq!(held(&open_in_chunks(&directory, IN_CHUNKS).0), all);
 }
 
 #[test]
 fn what_neither_the_log_nor_the_peer_has_is_not_given_up() {
     let directory = OnDisk::new();
-    let (store, log) = store(&directory, IN_PIECES, &["first key", "second key", "third key"]);
+    let (store, log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
     store.trim(2).unwrap();
     let (state, _) = peer(&["first key"]);
     let refused = store.begin_state(state, MergeBase::Log).map(drop);
@@ -110,7 +110,7 @@ fn what_neither_the_log_nor_the_peer_has_is_not_given_up() {
     flip_in_files(&path(&directory).join("store/log"), "third key");
     assert!(matches!(builder.catch_up(), Err(StorageError::Damaged { .. })));
     store.give_up_log().unwrap();
-    assert!(matches!(store.adopt(builder), Err(StorageError::Unfit(_))));
+    assert!(matches!(store.install(builder), Err(StorageError::Unfit(_))));
     assert_eq!(held(&store), expected(&["first key", "second key", "third key"]));
     assert_eq!(store.commits.lock().unwrap().checkpoint, log.checkpoint);
 }
@@ -120,7 +120,7 @@ fn what_neither_the_log_nor_the_peer_has_is_not_given_up() {
 fn a_damaged_log_is_given_up_and_the_keys_stay() {
     for (segment_bytes, damaged, left) in [(1, "second key", 1), (1, "third key", 0), (1 << 20, "second key", 0)] {
         let directory = OnDisk::new();
-        let options = DiskOptions { segment_bytes, ..IN_PIECES };
+        let options = DiskOptions { segment_bytes, ..IN_CHUNKS };
         let (store, mut log) = store(&directory, options, &["first key", "second key", "third key"]);
         assert_eq!(store.give_up_log().unwrap(), VersionVector::new(), "it is whole");
         let _hold = store.hold_log();
@@ -136,7 +136,7 @@ fn a_damaged_log_is_given_up_and_the_keys_stay() {
             assert_eq!(store.ops(&[range(OWN, 1, 9)], ALL).unwrap().len() as u64, left + 1);
         }
         drop(store);
-        let (store, recovered) = open_in_pieces(&directory, options);
+        let (store, recovered) = open_in_chunks(&directory, options);
         assert_eq!((recovered.checkpoint, recovered.floor), (log.checkpoint, floor));
         assert_eq!(held(&store), expected(&["first key", "second key", "third key", "fourth key"]));
     }
@@ -165,7 +165,7 @@ fn check_shown(store: &DiskStorage, expected: &[&str]) {
 #[test]
 fn a_bit_that_flips_anywhere_is_noticed_or_does_not_matter() {
     let directory = OnDisk::new();
-    let (store, mut log) = store(&directory, IN_PIECES, &["first key", "second key", "third key"]);
+    let (store, mut log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
     log.write(&store, OWN.dot(4), &[("last", Some("last"))]);
     keys(&store).engine().wait_for_tables().unwrap();
     drop(store);
@@ -178,7 +178,7 @@ fn a_bit_that_flips_anywhere_is_noticed_or_does_not_matter() {
             let mut bytes = bytes.clone();
             bytes[at] ^= 1 << (at % 8);
             fs::write(scratch.join(file.strip_prefix(path(&directory)).unwrap()), bytes).unwrap();
-            match DiskStorage::open_with(&scratch, &identity(), IN_PIECES) {
+            match DiskStorage::open_with(&scratch, &identity(), IN_CHUNKS) {
                 Ok((store, _)) => {
                     opened += 1;
                     check_shown(&store, &["first key", "second key", "third key"]);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::*;
 use crate::causality::VersionVector;
 
-const IN_PIECES: DiskOptions = DiskOptions {
+const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
     hot_bytes: 1 << 20,
     outline_bytes: 1 << 20,
@@ -14,14 +14,14 @@ const IN_PIECES: DiskOptions = DiskOptions {
     segment_bytes: 1,
 };
 
-fn open_in_pieces(directory: &OnDisk) -> (DiskStorage, Recovered) {
-    DiskStorage::open_with(&path(directory), &identity(), IN_PIECES).unwrap()
+fn open_in_chunks(directory: &OnDisk) -> (DiskStorage, Recovered) {
+    DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS).unwrap()
 }
 
 #[test]
 fn a_trim_that_was_cut_off_leaves_a_log_that_begins_later() {
     let directory = OnDisk::new();
-    let (store, _) = open_in_pieces(&directory);
+    let (store, _) = open_in_chunks(&directory);
     let (mut log, own) = (Log::default(), origin(0, 7));
     let mut vectors = vec![VersionVector::new()];
     for counter in 1..=5 {
@@ -33,7 +33,7 @@ fn a_trim_that_was_cut_off_leaves_a_log_that_begins_later() {
     let files = (1..5).flat_map(|position| ["index", "ops"].map(|ending| format!("store/log/{position:020}.{ending}")));
     for (gone, file) in files.enumerate() {
         fs::remove_file(path(&directory).join(file)).unwrap();
-        let (store, recovered) = open_in_pieces(&directory);
+        let (store, recovered) = open_in_chunks(&directory);
         let start = (gone as u64).div_ceil(2);
         assert_eq!((recovered.floor, store.log_start()), (vectors[start as usize].clone(), start));
         assert_eq!(recovered.checkpoint, log.checkpoint);
@@ -65,7 +65,7 @@ fn what_a_start_does_again_is_not_trimmed() {
 #[test]
 fn the_log_is_read_while_it_is_trimmed() {
     let directory = OnDisk::new();
-    let (store, _) = open_in_pieces(&directory);
+    let (store, _) = open_in_chunks(&directory);
     let own = origin(0, 7);
     let done = AtomicBool::new(false);
     let read = || {

@@ -95,7 +95,7 @@ async fn a_node_that_lacks_what_no_log_has_gets_the_whole_state_while_both_go_on
     assert_eq!((sent.sent_keys, received.received_keys), (KEYS as u64, KEYS as u64));
     assert_eq!((sent.sent_bytes, received.received_bytes), (received.received_bytes, sent.sent_bytes));
     // One transfer was enough. From then on, the nodes send single ops again.
-    assert_eq!(filled.handle.status().view.adoptions, 1);
+    assert_eq!(filled.handle.status().view.installations, 1);
     giver.api.set("after", "it").await;
     filled.api.until_reads("after", "it").await;
 }
@@ -113,7 +113,7 @@ async fn a_way_that_is_cut_in_the_middle_loses_nothing() {
     until_same(&nodes, 0).await;
     let moved = nodes[0].handle.status().moved;
     assert!(moved.sent_keys < 2 * KEYS as u64, "it went on where it was: {moved:?}");
-    assert_eq!(nodes[1].handle.status().view.adoptions, 1);
+    assert_eq!(nodes[1].handle.status().view.installations, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +185,7 @@ async fn watches_end_where_a_state_came_and_begin_anew_behind_it() {
         let refused = filled.api.get(&format!("/watch?after={cursor}")).await;
         assert_eq!((refused.status, &refused.json()["type"]), (410, &"/problems/cursor-gone".into()), "{cursor}");
     }
-    // A new watch begins at the adopted state, even if no op followed it yet, and can be resumed from there.
+    // A new watch begins at the installed state, even if no op followed it yet, and can be resumed from there.
     let mut events = watch(filled, "").await;
     let start = next_named(&mut events, "start").await;
     let context = start.json()["context"].as_str().unwrap().to_owned();
@@ -200,7 +200,7 @@ async fn watches_end_where_a_state_came_and_begin_anew_behind_it() {
         assert_eq!(change.json()["entries"][0]["key"], "after", "{change:?}");
     }
     // The watches of the sending node continue.
-    assert_eq!(giver.handle.status().view.adoptions, 0);
+    assert_eq!(giver.handle.status().view.installations, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -97,7 +97,7 @@ impl Disks {
             self.cluster.connect(0);
         }
         self.end(&key("after")).await;
-        assert!(adoptions(&node0).await >= 1.0, "node0 got what it lacks in no state");
+        assert!(installations(&node0).await >= 1.0, "node0 got what it lacks in no state");
     }
 
     /// Checks what node0 shows, and what its writes replace, while it knows only its volume.
@@ -180,7 +180,7 @@ impl Disks {
         docker(&["stop", "node0"]);
         let others = [&twin.api, &node1, &node2].map(Api::clone);
         written.until_on_all(&others).await;
-        assert!(adoptions(&twin.api).await >= 1.0, "the twin got what it lacks in no state");
+        assert!(installations(&twin.api).await >= 1.0, "the twin got what it lacks in no state");
         written.set(&twin.api, "twins/alone", "the twin").await;
         written.until_on_all(&others).await;
         drop(twin);
@@ -267,7 +267,7 @@ async fn until_twins_are(api: &Api, expected: &[u64]) {
 }
 
 /// The number of state transfers that a node has merged since its start.
-async fn adoptions(api: &Api) -> f64 {
+async fn installations(api: &Api) -> f64 {
     api.metric("causeway_state_transfer_adoptions_total").await.unwrap()
 }
 

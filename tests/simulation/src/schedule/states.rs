@@ -5,17 +5,17 @@ use fastrand::Rng;
 use super::{Fault, Kind, SECOND, Settings, Step, pick, push, two};
 use crate::Micros;
 
-/// The progress of a piece of a state transfer.
+/// The progress of a chunk of a state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// The piece reaches the receiver.
+    /// The chunk reaches the receiver.
     Arrived,
     /// The receiver has merged it.
     Taken,
-    /// The receiver has all pieces, and its disk begins to adopt the state.
-    Adopting,
+    /// The receiver has all chunks, and its disk begins to install the state.
+    Installing,
     /// The new state is on disk, but the process does not know it yet.
-    Adopted,
+    Installed,
     /// The answer reaches the sender.
     Answered,
 }
@@ -46,7 +46,7 @@ pub(super) fn add(seed: u64, settings: &mut Settings, end: Micros, steps: &mut V
         return;
     }
     settings.log_runs = Some(rng.usize(1..6));
-    settings.piece_keys = rng.usize(1..4);
+    settings.chunk_keys = rng.usize(1..4);
     for _ in 0..rng.usize(2..6) {
         let kind = *pick(&mut rng, &STATE_KINDS);
         let at = rng.u64(SECOND / 5..end);
@@ -54,7 +54,8 @@ pub(super) fn add(seed: u64, settings: &mut Settings, end: Micros, steps: &mut V
         kind(&mut rng, settings.nodes, at, at + length, steps);
     }
     for _ in 0..rng.usize(0..4) {
-        let points = [Point::Arrived, Point::Arrived, Point::Taken, Point::Adopting, Point::Adopted, Point::Answered];
+        let points =
+            [Point::Arrived, Point::Arrived, Point::Taken, Point::Installing, Point::Installed, Point::Answered];
         let (at, point, blow) = (rng.u64(SECOND / 5..end), *pick(&mut rng, &points), *pick(&mut rng, &BLOWS));
         let length = rng.u64(SECOND / 50..3 * SECOND);
         push(steps, &[(at, Fault::Ambush(rng.usize(0..6), point, blow, length))]);

@@ -4,7 +4,7 @@ use super::{Happening, World};
 use crate::Micros;
 use crate::schedule::{Blow, Fault, Point};
 
-/// A fault that waits for a state transfer. The first `left` pieces that reach `point` pass.
+/// A fault that waits for a state transfer. The first `left` chunks that reach `point` pass.
 pub(super) struct Ambush {
     left: usize,
     point: Point,

@@ -113,7 +113,7 @@ impl World {
                 }
             }
         }
-        self.crash_while_adopting(machine, process.adoption.take());
+        self.crash_while_installing(machine, process.installation.take());
         self.record.down(self.now, machine);
         let held_back = process.held_back.into_iter().filter_map(|happening| match happening {
             Happening::Asked(index) => Some(index),
@@ -206,7 +206,7 @@ impl World {
 
     fn replay(&mut self, machine: usize) {
         let Some((kind, bytes)) = self.network.old_push(machine) else { return };
-        self.record.coverage.count(if kind == Kind::Push { "old push again" } else { "old piece again" });
+        self.record.coverage.count(if kind == Kind::Push { "old push again" } else { "old chunk again" });
         let (sender, link) = ((machine, 0), causeway_protocol::replica::LinkId(0));
         let letter = Letter { sender, link, number: 0, carried: Vec::new(), kind, bytes };
         self.after(0, Happening::Push(machine, letter));

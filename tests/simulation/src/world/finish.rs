@@ -74,7 +74,7 @@ impl World {
         let Some(process) = &self.machines[machine].process else { return };
         let bounds = [
             ("ops in the delivery buffer", process.most_waiting as u64, self.settings.waiting_ops as u64),
-            ("pieces of a state to a peer that lacks nothing but what the log has", process.needless_pieces, 0),
+            ("chunks of a state to a peer that lacks nothing but what the log has", process.needless_chunks, 0),
         ];
         for (what, value, limit) in bounds {
             let bound = Bound { at: self.now, node: machine as u32, what: what.into(), value, limit };

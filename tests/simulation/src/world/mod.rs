@@ -16,8 +16,8 @@ use std::rc::Rc;
 
 use causeway_checker::history::Volume as VolumeOf;
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::format::state::StatePiece;
-use causeway_protocol::replica::{Adopted, Effect, Input, PushAnswer, TICK_MS};
+use causeway_protocol::format::state::TransferChunk;
+use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
 
 use crate::Micros;
 use crate::machine::{DiskFault, Machine};
@@ -41,14 +41,14 @@ pub enum Happening {
     Committed(usize, u64, Result<u64, ()>),
     /// The process learns the new floor of its log, which was trimmed.
     Trimmed(usize, u64, VersionVector),
-    /// A push, or a piece of a state transfer, reaches a machine.
+    /// A push, or a chunk of a state transfer, reaches a machine.
     Push(usize, Letter),
-    /// The disk has written a piece of a state transfer. The replica has already answered the push in it.
-    PieceWritten(usize, u64, Letter, Rc<StatePiece>, PushAnswer),
+    /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
+    ChunkWritten(usize, u64, Letter, Rc<TransferChunk>, PushAnswer),
     /// The disk has replaced the state with the merged one.
     Switched(usize, u64),
     /// The process learns whether that succeeded.
-    Adopted(usize, u64, Result<Box<Adopted>, ()>),
+    Installed(usize, u64, Result<Box<InstalledState>, ()>),
     /// A fault begins or ends that is not a step of the schedule.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
@@ -189,13 +189,15 @@ impl World {
                 self.committed(machine, outcome);
             }
             Happening::Trimmed(machine, boot, floor) if self.runs(machine, boot) => self.trimmed(machine, floor),
-            Happening::PieceWritten(machine, boot, letter, piece, answer) if self.runs(machine, boot) => {
-                self.piece_written(machine, letter, &piece, answer);
+            Happening::ChunkWritten(machine, boot, letter, chunk, answer) if self.runs(machine, boot) => {
+                self.chunk_written(machine, letter, &chunk, answer);
             }
             Happening::Switched(machine, boot) if self.runs(machine, boot) => self.switched(machine, boot),
-            Happening::Adopted(machine, boot, outcome) if self.runs(machine, boot) => self.adopted(machine, outcome),
+            Happening::Installed(machine, boot, outcome) if self.runs(machine, boot) => {
+                self.installed(machine, outcome)
+            }
             Happening::Tick(..) | Happening::Synced(..) | Happening::Committed(..) | Happening::Trimmed(..) => {}
-            Happening::PieceWritten(..) | Happening::Switched(..) | Happening::Adopted(..) => {}
+            Happening::ChunkWritten(..) | Happening::Switched(..) | Happening::Installed(..) => {}
             Happening::Fault(fault) => self.fault(&fault),
             Happening::Push(machine, letter) => self.push_arrives(machine, letter),
             Happening::Pushed(letter, answer) => self.answer_arrives(&letter, answer),
@@ -217,9 +219,9 @@ impl World {
             | Happening::Synced(machine, _)
             | Happening::Committed(machine, ..)
             | Happening::Trimmed(machine, ..)
-            | Happening::PieceWritten(machine, ..)
+            | Happening::ChunkWritten(machine, ..)
             | Happening::Switched(machine, ..)
-            | Happening::Adopted(machine, ..)
+            | Happening::Installed(machine, ..)
             | Happening::Push(machine, _) => Some(*machine),
             Happening::Pushed(letter, _) | Happening::GiveUp(letter) => Some(letter.sender.0),
             Happening::Asked(request) | Happening::ContextDeadline(request) => {
@@ -272,7 +274,7 @@ impl World {
             }
             Effect::Written { request, outcome } => self.written(machine, request, outcome),
             Effect::Pushed { request, outcome } => self.pushed(machine, request, outcome),
-            Effect::Send(send) if send.state && !send.probe => self.send_piece(machine, send),
+            Effect::Send(send) if send.state && !send.probe => self.send_chunk(machine, send),
             Effect::Send(send) => self.send(machine, send),
             Effect::Visible(visible) => self.record.say(self.now, || {
                 let from = visible.from.map_or("a client".to_owned(), |node| format!("node{node}"));
@@ -286,7 +288,7 @@ impl World {
         }
     }
 
-    /// If the disk is idle, starts the first of these that is due: trim the log, commit the staged ops, adopt a state.
+    /// If the disk is idle, starts the first of these that is due: trim the log, commit the staged ops, install a state.
     fn commit(&mut self, machine: usize) {
         if self.machines[machine].process.as_ref().is_none_or(|process| process.is_committing) || self.trim(machine) {
             return;
@@ -294,12 +296,12 @@ impl World {
         let (shortest, longest) = self.settings.commit;
         let Machine { process, rng, slow, .. } = &mut self.machines[machine];
         let Some(process) = process.as_mut() else { return };
-        if process.staged.is_empty() && process.adoption.is_none() {
+        if process.staged.is_empty() && process.installation.is_none() {
             return;
         }
         let takes = if *slow { rng.u64(longest..longest + SLOW_COMMIT) } else { rng.u64(shortest..longest) };
         if process.staged.is_empty() {
-            self.begin_adoption(machine, takes);
+            self.begin_installation(machine, takes);
             return;
         }
         let commit = Commit::new(std::mem::take(&mut process.staged), process.replica.checkpoint());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Origin};
-use causeway_protocol::format::state::{PieceOutcome, StateAnswer};
+use causeway_protocol::format::state::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::format::{message, state};
 use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
 
@@ -78,12 +78,12 @@ impl World {
             self.after(REFUSED, Happening::Pushed(letter, None));
             return;
         };
-        if process.adoption.is_some() {
+        if process.installation.is_some() {
             process.held_back.push_back(Happening::Push(machine, letter));
             return;
         }
         if letter.kind != Kind::Push {
-            self.piece_arrives(machine, letter);
+            self.chunk_arrives(machine, letter);
             return;
         }
         let request = process.name_request();
@@ -104,14 +104,14 @@ impl World {
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
         let letter = match process.pushes.remove(&request) {
             Some(Waiting::Push(letter)) => letter,
-            Some(Waiting::Piece(letter, piece)) => {
-                self.piece_pushed(machine, letter, piece, outcome);
+            Some(Waiting::Chunk(letter, chunk)) => {
+                self.chunk_pushed(machine, letter, chunk, outcome);
                 return;
             }
-            Some(Waiting::Adopted(letter)) => {
+            Some(Waiting::Installed(letter)) => {
                 match outcome {
                     Ok(answer) => {
-                        self.answer_piece(machine, &letter, StateAnswer { answer, taken: PieceOutcome::All });
+                        self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::All });
                     }
                     Err(rejection) => self.refuse(machine, &letter, &rejection),
                 }
@@ -159,9 +159,9 @@ impl World {
             return;
         }
         let input = match (answer.as_deref().and_then(<[u8]>::split_first), &letter.kind) {
-            (Some((1, bytes)), Kind::Piece(_, behind)) => {
+            (Some((1, bytes)), Kind::Chunk(_, behind)) => {
                 let answer = state::decode_answer(bytes).expect("as it was encoded");
-                self.piece_answered(letter, answer, behind)
+                self.chunk_answered(letter, answer, behind)
             }
             (Some((1, bytes)), Kind::Push) => {
                 let answer = message::decode_answer(bytes).expect("as it was encoded");
@@ -174,7 +174,7 @@ impl World {
             (None, _) => Input::SendFailed { link, rejection: None },
         };
         self.record.say(self.now, || match &input {
-            Input::Answered { answer, .. } | Input::StateAnswered { answer, .. } => format!(
+            Input::Answered { answer, .. } | Input::ChunkAnswered { answer, .. } => format!(
                 "node{} hears from node{}: it has {}",
                 letter.sender.0,
                 answer.receiver.node,
@@ -189,7 +189,7 @@ impl World {
     pub(super) fn give_up(&mut self, letter: &Letter) {
         if self.ends_try(letter) {
             self.record.say(self.now, || format!("node{} gives up a push", letter.sender.0));
-            self.piece_lost(letter);
+            self.chunk_lost(letter);
             self.feed(letter.sender.0, Input::SendFailed { link: letter.link, rejection: None });
         }
     }

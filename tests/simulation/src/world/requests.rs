@@ -236,11 +236,11 @@ impl World {
         }
     }
 
-    /// Postpones a write while the node adopts a state, because the write's result depends on that state.
+    /// Postpones a write while the node installs a state, because the write's result depends on that state.
     fn holds_back(&mut self, index: usize) -> bool {
         let ClientStep { machine, call, .. } = &self.requests[index].step;
         let process = self.machines[*machine].process.as_mut().expect("it was looked at by who asked");
-        let waits = process.adoption.is_some() && matches!(call, ClientCall::Write { .. });
+        let waits = process.installation.is_some() && matches!(call, ClientCall::Write { .. });
         if waits {
             process.held_back.push_back(Happening::Asked(index));
         }

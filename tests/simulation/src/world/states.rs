@@ -1,11 +1,13 @@
-//! State transfer, as a real node does it outside the replica: sends pieces, merges them, and adopts the result.
+//! State transfer, as a real node does it outside the replica: sends chunks, merges them, and installs the result.
 
 use std::rc::Rc;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
-use causeway_protocol::format::state::{self, PieceOutcome, StateAnswer, StateHead, StatePiece};
-use causeway_protocol::replica::{Adopted, Input, Key, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder};
+use causeway_protocol::format::state::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use causeway_protocol::replica::{
+    Input, InstalledState, Key, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder,
+};
 
 use super::{Happening, World};
 use crate::Micros;
@@ -22,10 +24,10 @@ pub(super) const ABANDONED: Micros = 60_000_000;
 /// What to do when the replica has answered a push.
 pub enum Waiting {
     Push(Letter),
-    /// Write the piece that came with the push, then send the answer back.
-    Piece(Letter, Rc<StatePiece>),
-    /// Send the answer back, and say that the whole state was adopted.
-    Adopted(Letter),
+    /// Write the chunk that came with the push, then send the answer back.
+    Chunk(Letter, Rc<TransferChunk>),
+    /// Send the answer back, and say that the whole state was installed.
+    Installed(Letter),
 }
 
 /// An outgoing state transfer. It sends a snapshot.
@@ -35,10 +37,10 @@ pub struct Sending {
     head: StateHead,
     pub(super) position: u64,
     peer: NodeId,
-    /// The key after which the next piece begins.
+    /// The key after which the next chunk begins.
     after: Option<Key>,
     pub(super) used: Micros,
-    /// Whether a piece or its answer was lost.
+    /// Whether a chunk or its answer was lost.
     was_lost: bool,
 }
 
@@ -57,24 +59,24 @@ pub struct Filled {
 }
 
 /// A complete incoming state that replaces the node's own.
-pub struct Adoption {
+pub struct Installation {
     /// `None` as soon as the state is on disk.
     pub(super) filled: Option<Filled>,
-    /// Whether the disk has begun to adopt it.
+    /// Whether the disk has begun to install it.
     pub is_under_way: bool,
     letter: Letter,
     push: Push,
 }
 
 impl World {
-    pub(super) fn send_piece(&mut self, machine: usize, send: SendOrder) {
+    pub(super) fn send_chunk(&mut self, machine: usize, send: SendOrder) {
         let SendOrder { link, push, ops, .. } = send;
         let now = self.now;
         let Machine { process, volume, rng, node, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("its replica just spoke");
         let peer = push.to.unwrap_or(*node);
         let view = process.replica.view();
-        process.needless_pieces += u64::from(volume.has(&view.lacks(&view.links[link.0])));
+        process.needless_chunks += u64::from(volume.has(&view.lacks(&view.links[link.0])));
         let slot = &mut process.sending[link.0];
         if slot.as_ref().is_some_and(|sending| sending.peer != peer || now - sending.used >= ABANDONED) {
             *slot = None;
@@ -91,10 +93,10 @@ impl World {
         });
         sending.used = now;
         let after = sending.after.clone();
-        let (keys, is_last) = sending.snapshot.piece(after.as_deref(), self.settings.piece_keys);
+        let (keys, is_last) = sending.snapshot.chunk(after.as_deref(), self.settings.chunk_keys);
         let head = after.is_none().then_some(&sending.head);
-        let bytes = state::encode_piece(&push, sending.transfer, after.as_deref(), head, &keys, is_last);
-        let kind = Kind::Piece(sending.transfer, after);
+        let bytes = state::encode_chunk(&push, sending.transfer, after.as_deref(), head, &keys, is_last);
+        let kind = Kind::Chunk(sending.transfer, after);
         self.record.say(now, || {
             let lacks = short_ranges(&ops);
             let (after, last) = (send_after(&kind), if is_last { ", the last" } else { "" });
@@ -112,22 +114,22 @@ impl World {
         process.sending[link.0] = None;
     }
 
-    pub(super) fn piece_arrives(&mut self, machine: usize, letter: Letter) {
+    pub(super) fn chunk_arrives(&mut self, machine: usize, letter: Letter) {
         self.look_out(Point::Arrived, letter.sender.0, machine);
-        let piece = Rc::new(state::decode_piece(&letter.bytes).expect("as it was encoded"));
+        let chunk = Rc::new(state::decode_chunk(&letter.bytes).expect("as it was encoded"));
         let process = self.machines[machine].process.as_mut().expect("it was looked at by who got the letter");
         let request = process.name_request();
-        let push = piece.push.clone();
-        process.pushes.insert(request, Waiting::Piece(letter, piece));
+        let push = chunk.push.clone();
+        process.pushes.insert(request, Waiting::Chunk(letter, chunk));
         self.feed(machine, Input::Push { request, push });
     }
 
-    /// The replica has answered the push of a piece: now the disk writes the piece.
-    pub(super) fn piece_pushed(
+    /// The replica has answered the push of a chunk: now the disk writes the chunk.
+    pub(super) fn chunk_pushed(
         &mut self,
         machine: usize,
         letter: Letter,
-        piece: Rc<StatePiece>,
+        chunk: Rc<TransferChunk>,
         outcome: Result<PushAnswer, Rejection>,
     ) {
         let process = self.machines[machine].process.as_ref().expect("its replica just spoke");
@@ -139,81 +141,81 @@ impl World {
             Ok(answer) => {
                 let (shortest, longest) = self.settings.commit;
                 let takes = self.machines[machine].rng.u64(shortest..longest);
-                self.after(takes, Happening::PieceWritten(machine, boot, letter, piece, answer));
+                self.after(takes, Happening::ChunkWritten(machine, boot, letter, chunk, answer));
             }
         }
     }
 
-    /// Merges a piece, if it is the next one of its state transfer.
-    pub(super) fn piece_written(&mut self, machine: usize, letter: Letter, piece: &StatePiece, answer: PushAnswer) {
-        if let Some(taken) = self.begin_state(machine, &letter, piece) {
-            self.answer_piece(machine, &letter, StateAnswer { answer, taken });
+    /// Merges a chunk, if it is the next one of its state transfer.
+    pub(super) fn chunk_written(&mut self, machine: usize, letter: Letter, chunk: &TransferChunk, answer: PushAnswer) {
+        if let Some(taken) = self.begin_state(machine, &letter, chunk) {
+            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken });
             return;
         }
         let now = self.now;
         let process = self.machines[machine].process.as_mut().expect("it runs");
         let Some(filling) = process.filling.as_mut() else {
-            self.answer_piece(machine, &letter, StateAnswer { answer, taken: PieceOutcome::UpTo(None) });
+            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(None) });
             return;
         };
         filling.heard = now;
-        if piece.after != filling.through {
-            self.record.coverage.count("piece came again");
-            let taken = PieceOutcome::UpTo(filling.through.clone());
-            self.answer_piece(machine, &letter, StateAnswer { answer, taken });
+        if chunk.after != filling.through {
+            self.record.coverage.count("chunk came again");
+            let taken = ChunkOutcome::UpTo(filling.through.clone());
+            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken });
             return;
         }
-        let through = piece.keys.last().map(|(key, _)| key.clone()).or_else(|| filling.through.clone());
-        filling.fill.put(piece.keys.clone(), through.as_deref().filter(|_| !piece.is_last));
+        let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| filling.through.clone());
+        filling.fill.put(chunk.keys.clone(), through.as_deref().filter(|_| !chunk.is_last));
         filling.through.clone_from(&through);
         self.count_both_ways(machine);
         self.look_out(Point::Taken, letter.sender.0, machine);
-        if !piece.is_last {
-            self.answer_piece(machine, &letter, StateAnswer { answer, taken: PieceOutcome::UpTo(through) });
+        if !chunk.is_last {
+            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(through) });
             return;
         }
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("it runs");
         let mut filled = process.filling.take().expect("it was there a moment ago");
         filled.fill.catch_up(volume);
-        if process.adoption.is_some() {
-            self.refuse(machine, &letter, &Rejection::Unreadable("another state is being adopted".to_owned()));
+        if process.installation.is_some() {
+            self.refuse(machine, &letter, &Rejection::Unreadable("another state is being installed".to_owned()));
             return;
         }
-        let push = piece.push.clone();
-        process.adoption = Some(Adoption { filled: Some(filled), is_under_way: false, letter, push });
+        let push = chunk.push.clone();
+        process.installation = Some(Installation { filled: Some(filled), is_under_way: false, letter, push });
         self.commit(machine);
     }
 
-    /// Starts a state transfer with its first piece. Returns `None` if the piece belongs to the current transfer, else
+    /// Starts a state transfer with its first chunk. Returns `None` if the chunk belongs to the current transfer, else
     /// the answer.
-    fn begin_state(&mut self, machine: usize, letter: &Letter, piece: &StatePiece) -> Option<PieceOutcome> {
+    fn begin_state(&mut self, machine: usize, letter: &Letter, chunk: &TransferChunk) -> Option<ChunkOutcome> {
         let now = self.now;
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("it runs");
-        let (sender, boot) = (piece.push.sender.node, piece.push.sender.boot);
+        let (sender, boot) = (chunk.push.sender.node, chunk.push.sender.boot);
         match &process.filling {
-            Some(filling) if filling.transfer == piece.transfer => return None,
+            Some(filling) if filling.transfer == chunk.transfer => return None,
             Some(filling) if filling.boot != boot && now - filling.heard < SILENT => {
                 self.record.coverage.count("receiver busy with another state");
-                return Some(PieceOutcome::Busy { with: filling.sender });
+                return Some(ChunkOutcome::Busy { with: filling.sender });
             }
-            _ if process.adoption.is_some() => return Some(PieceOutcome::Busy { with: sender }),
-            Some(_) if piece.after.is_none() => self.record.coverage.count("another state took over"),
+            _ if process.installation.is_some() => return Some(ChunkOutcome::Busy { with: sender }),
+            Some(_) if chunk.after.is_none() => self.record.coverage.count("another state took over"),
             _ => {}
         }
-        let (Some(StateHead { vector, ancestry, .. }), None) = (&piece.head, &piece.after) else {
+        let (Some(StateHead { vector, ancestry, .. }), None) = (&chunk.head, &chunk.after) else {
             self.record.coverage.count("state began anew");
-            return Some(PieceOutcome::UpTo(None));
+            return Some(ChunkOutcome::UpTo(None));
         };
         let view = process.replica.view();
         if view.ancestry.includes(&view.vector, vector) {
-            return Some(PieceOutcome::All);
+            return Some(ChunkOutcome::All);
         }
         self.record.coverage.count("state began to come");
         let fill = Fill::begin(volume, PeerState { vector: vector.clone(), ancestry: ancestry.clone() });
         let began_at = fill.position();
-        let (transfer, from) = (piece.transfer, letter.sender.0);
+        let (transfer, from) = (chunk.transfer, letter.sender.0);
         process.filling = Some(Filled { transfer, sender, boot, from, fill, through: None, heard: now, began_at });
         None
     }
@@ -227,38 +229,40 @@ impl World {
     }
 
     /// Lets the disk replace the node's state with the merged one.
-    pub(super) fn begin_adoption(&mut self, machine: usize, takes: Micros) {
+    pub(super) fn begin_installation(&mut self, machine: usize, takes: Micros) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
-        let Some(adoption) = process.adoption.as_mut().filter(|adoption| !adoption.is_under_way) else { return };
-        adoption.is_under_way = true;
+        let Some(installation) = process.installation.as_mut().filter(|installation| !installation.is_under_way) else {
+            return;
+        };
+        installation.is_under_way = true;
         process.is_committing = true;
-        let (sender, boot) = (adoption.letter.sender.0, process.boot);
+        let (sender, boot) = (installation.letter.sender.0, process.boot);
         self.after(takes, Happening::Switched(machine, boot));
-        self.look_out(Point::Adopting, sender, machine);
+        self.look_out(Point::Installing, sender, machine);
     }
 
-    /// The disk has finished the adoption: readers see the new state, and the process will learn the result.
+    /// The disk has finished the installation: readers see the new state, and the process will learn the result.
     pub(super) fn switched(&mut self, machine: usize, boot: u64) {
         let Machine { process, volume, disk_fault, replaced, .. } = &mut self.machines[machine];
-        let Some(Process { adoption: Some(adoption), .. }) = process.as_mut() else { return };
-        let Some(filled) = adoption.filled.take() else { return };
-        let (sender, from) = (adoption.letter.sender.0, filled.from);
+        let Some(Process { installation: Some(installation), .. }) = process.as_mut() else { return };
+        let Some(filled) = installation.filled.take() else { return };
+        let (sender, from) = (installation.letter.sender.0, filled.from);
         let outcome = if disk_fault.is_some() {
-            self.record.coverage.count("adoption failed");
+            self.record.coverage.count("installation failed");
             Err(())
         } else {
             if volume.recover().checkpoint.position > filled.began_at {
-                self.record.coverage.count("adopted with ops that came meanwhile");
+                self.record.coverage.count("installed with ops that came meanwhile");
             }
             if let Some(what) = replaced.take() {
                 self.record.coverage.count(what);
             }
-            Ok(Box::new(volume.adopt(filled.fill)))
+            Ok(Box::new(volume.install(filled.fill)))
         };
         let owners = |of: usize| self.machines.iter().filter(|other| other.node == self.machines[of].node).count();
         let (of_sender, of_receiver) = (owners(from), owners(machine));
         if outcome.is_ok() {
-            self.record.coverage.count("state adopted");
+            self.record.coverage.count("state installed");
             if of_sender > 1 {
                 self.record.coverage.count("state of one of two owners");
             }
@@ -266,61 +270,61 @@ impl World {
                 self.record.coverage.count("state into one of two owners");
             }
         }
-        self.after(20, Happening::Adopted(machine, boot, outcome));
-        self.look_out(Point::Adopted, sender, machine);
+        self.after(20, Happening::Installed(machine, boot, outcome));
+        self.look_out(Point::Installed, sender, machine);
     }
 
-    /// The process learns whether the adoption succeeded, and handles the requests that waited for it.
-    pub(super) fn adopted(&mut self, machine: usize, outcome: Result<Box<Adopted>, ()>) {
+    /// The process learns whether the installation succeeded, and handles the requests that waited for it.
+    pub(super) fn installed(&mut self, machine: usize, outcome: Result<Box<InstalledState>, ()>) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
         process.is_committing = false;
-        let Some(Adoption { letter, push, .. }) = process.adoption.take() else { return };
+        let Some(Installation { letter, push, .. }) = process.installation.take() else { return };
         let held_back = std::mem::take(&mut process.held_back);
         if outcome.is_ok() && held_back.iter().any(|happening| matches!(happening, Happening::Asked(_))) {
-            self.record.coverage.count("adopted while writes wait");
+            self.record.coverage.count("installed while writes wait");
         }
-        let is_adopted = outcome.is_ok();
-        if let Ok(adopted) = outcome {
+        let is_installed = outcome.is_ok();
+        if let Ok(installed) = outcome {
             let waiting = process.replica.view().waiting_ops;
             self.record.say(self.now, || {
-                let vector = short_dots(adopted.checkpoint.vector.entries());
-                format!("node{machine} adopts a state: it has {vector} now")
+                let vector = short_dots(installed.checkpoint.vector.entries());
+                format!("node{machine} installs a state: it has {vector} now")
             });
-            self.feed(machine, Input::Adopted(adopted));
+            self.feed(machine, Input::Installed(installed));
             let view = self.machines[machine].process.as_ref().map(|process| process.replica.view());
             if view.is_some_and(|view| view.waiting_ops < waiting) {
-                self.record.coverage.count("ops that waited looked at after an adoption");
+                self.record.coverage.count("ops that waited looked at after an installation");
             }
         }
         for happening in held_back {
             self.happen(happening);
         }
-        if is_adopted {
+        if is_installed {
             let process = self.machines[machine].process.as_mut().expect("it runs");
             let request = process.name_request();
-            process.pushes.insert(request, Waiting::Adopted(letter));
+            process.pushes.insert(request, Waiting::Installed(letter));
             self.feed(machine, Input::Push { request, push });
         } else {
-            self.refuse(machine, &letter, &Rejection::Unreadable("a state could not be adopted".to_owned()));
+            self.refuse(machine, &letter, &Rejection::Unreadable("a state could not be installed".to_owned()));
         }
         self.look_at_waiting(machine);
     }
 
-    /// Decides which state a crash during an adoption leaves: the new one or the old one.
-    pub(super) fn crash_while_adopting(&mut self, machine: usize, adoption: Option<Adoption>) {
-        let Some(Adoption { filled, is_under_way: true, .. }) = adoption else { return };
+    /// Decides which state a crash during an installation leaves: the new one or the old one.
+    pub(super) fn crash_while_installing(&mut self, machine: usize, installation: Option<Installation>) {
+        let Some(Installation { filled, is_under_way: true, .. }) = installation else { return };
         let Machine { volume, rng, .. } = &mut self.machines[machine];
         match filled {
-            None => self.record.coverage.count("crash before an adoption was heard of"),
+            None => self.record.coverage.count("crash before an installation was heard of"),
             Some(Filled { fill, .. }) if rng.bool() => {
-                volume.adopt(fill);
-                self.record.coverage.count("crash while adopting: new state");
+                volume.install(fill);
+                self.record.coverage.count("crash while installing: new state");
             }
-            Some(_) => self.record.coverage.count("crash while adopting: old state"),
+            Some(_) => self.record.coverage.count("crash while installing: old state"),
         }
     }
 
-    pub(super) fn answer_piece(&mut self, machine: usize, letter: &Letter, answer: StateAnswer) {
+    pub(super) fn answer_chunk(&mut self, machine: usize, letter: &Letter, answer: ChunkAnswer) {
         let bytes = [&[1], &*state::encode_answer(&answer)].concat();
         self.answer(machine, letter, bytes);
     }
@@ -330,25 +334,25 @@ impl World {
         self.answer(machine, letter, bytes);
     }
 
-    /// Converts an answer to a piece to the sender's next input.
-    pub(super) fn piece_answered(&mut self, letter: &Letter, answer: StateAnswer, behind: &Option<Key>) -> Input {
+    /// Converts an answer to a chunk to the sender's next input.
+    pub(super) fn chunk_answered(&mut self, letter: &Letter, answer: ChunkAnswer, behind: &Option<Key>) -> Input {
         let (machine, link) = (letter.sender.0, letter.link);
-        let StateAnswer { answer, taken } = answer;
+        let ChunkAnswer { answer, taken } = answer;
         let process = self.machines[machine].process.as_mut().expect("it was looked at by who got the answer");
         let slot = &mut process.sending[link.0];
         let failed = Input::SendFailed { link, rejection: None };
         let Some(sending) = slot.as_mut() else { return failed };
         let was_lost = std::mem::take(&mut sending.was_lost);
         match taken {
-            PieceOutcome::Busy { .. } => {
+            ChunkOutcome::Busy { .. } => {
                 *slot = None;
-                return Input::StateAnswered { link, answer, taken: false };
+                return Input::ChunkAnswered { link, answer, taken: false };
             }
-            PieceOutcome::All => *slot = None,
-            PieceOutcome::UpTo(key) => {
+            ChunkOutcome::All => *slot = None,
+            ChunkOutcome::UpTo(key) => {
                 let has_moved = key != *behind;
                 if was_lost && key > sending.after {
-                    self.record.coverage.count("state went on after a piece was lost");
+                    self.record.coverage.count("state went on after a chunk was lost");
                 }
                 sending.after = key;
                 if !has_moved {
@@ -356,11 +360,11 @@ impl World {
                 }
             }
         }
-        Input::StateAnswered { link, answer, taken: true }
+        Input::ChunkAnswered { link, answer, taken: true }
     }
 
-    pub(super) fn piece_lost(&mut self, letter: &Letter) {
-        let Kind::Piece(..) = letter.kind else { return };
+    pub(super) fn chunk_lost(&mut self, letter: &Letter) {
+        let Kind::Chunk(..) = letter.kind else { return };
         let process = self.machines[letter.sender.0].process.as_mut();
         if let Some(sending) = process.and_then(|process| process.sending[letter.link.0].as_mut()) {
             sending.was_lost = true;
@@ -376,7 +380,7 @@ impl World {
 
 fn send_after(kind: &Kind) -> &str {
     match kind {
-        Kind::Piece(_, Some(after)) => after,
+        Kind::Chunk(_, Some(after)) => after,
         _ => "nothing",
     }
 }

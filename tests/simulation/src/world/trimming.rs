@@ -33,9 +33,12 @@ impl World {
         let Some(through) = through(volume.closed_runs(), most, &view, now) else { return false };
         let sending = process.sending.iter().flatten().map(|sending| sending.position);
         let filling = process.filling.iter().map(|filling| filling.fill.position());
-        let adopting =
-            process.adoption.iter().flat_map(|adoption| &adoption.filled).map(|filled| filled.fill.position());
-        let held = sending.chain(filling).chain(adopting).min();
+        let installing = process
+            .installation
+            .iter()
+            .flat_map(|installation| &installation.filled)
+            .map(|filled| filled.fill.position());
+        let held = sending.chain(filling).chain(installing).min();
         let (floor, ended) = volume.trim(held.map_or(through, |held| held.min(through)));
         let Some(ended) = ended else { return false };
         // Idempotency keys are stored in the log.

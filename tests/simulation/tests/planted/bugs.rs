@@ -287,24 +287,28 @@ pub(crate) const BUGS: &[Bug] = &[
         &[at(STATE_TRANSFER, "«self.changed.extend(changed.map(|dot| (dot.origin, dot.counter)))»;", "drop(changed)")],
     ),
     one(
-        "waiting-ops-forgotten-at-an-adoption",
+        "waiting-ops-forgotten-at-an-installation",
         &[at(STATE_TRANSFER, "«self.look_again(states, effects)»;", "{ let _ = states; }")],
     ),
     one(
-        "adopted-in-the-middle-of-staged-ops",
-        &[at(WORLD, "if «process.staged.is_empty()» {\n            self.begin_adoption", "process.adoption.is_some()")],
+        "installed-in-the-middle-of-staged-ops",
+        &[at(
+            WORLD,
+            "if «process.staged.is_empty()» {\n            self.begin_installation",
+            "process.installation.is_some()",
+        )],
     ),
     one(
         "log-trimmed-under-a-state",
         &[at(
             TRIMMING,
-            "let held = «sending.chain(filling).chain(adopting).min()»;",
-            "sending.chain(filling).chain(adopting).min().filter(|_| false)",
+            "let held = «sending.chain(filling).chain(installing).min()»;",
+            "sending.chain(filling).chain(installing).min().filter(|_| false)",
         )],
     ),
     one("two-states-under-one-id", &[at(STATES, "if «filling.boot != boot» &&", "filling.sender != sender")]),
     one(
         "state-goes-on-behind-what-is-missing",
-        &[at(STATES, "if «piece.after != filling.through» {", "piece.after < filling.through")],
+        &[at(STATES, "if «chunk.after != filling.through» {", "chunk.after < filling.through")],
     ),
 ];

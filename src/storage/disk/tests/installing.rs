@@ -35,8 +35,8 @@ impl Images {
         builder.catch_up().unwrap();
         images.take("filled");
         let old = store.snapshot().unwrap();
-        store.adopt(builder).unwrap();
-        images.take("adopted");
+        store.install(builder).unwrap();
+        images.take("installed");
         drop(old);
         drop(store);
         images.change("closed", |path| fs::remove_file(path.join(LEAPT)).unwrap());
@@ -58,12 +58,12 @@ impl Images {
 
     /// Makes a copy of the last image, and changes it.
     fn change(&self, name: &str, change: impl FnOnce(&Path)) {
-        copy(&self.path("adopted"), &self.path(name));
+        copy(&self.path("installed"), &self.path(name));
         change(&self.path(name));
     }
 }
 
-/// The log file that begins after the adopted state.
+/// The log file that begins after the installed state.
 const LEAPT: &str = "store/log/00000000006442450946.ops";
 
 fn peer() -> PeerState {
@@ -105,7 +105,7 @@ fn check(images: &Images, path: &Path, expected: &[(&str, &str)]) {
     // Another state transfer works.
     let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
     builder.put(["k", "yours"].map(|key| (key.into(), theirs(key))).to_vec(), None).unwrap();
-    store.adopt(builder).unwrap();
+    store.install(builder).unwrap();
     assert_eq!(held(&store).last().unwrap().1, "2");
 }
 
@@ -115,14 +115,14 @@ fn a_start_finds_the_old_state_or_the_new_one() {
     for name in ["begun before", "begun", "filled", "closed", "half begun"] {
         check(&images, &images.path(name), &OLD);
     }
-    check(&images, &images.path("adopted"), &NEW);
+    check(&images, &images.path("installed"), &NEW);
 }
 
 /// A killed process may leave any files of the generation that the log does not name.
 #[test]
 fn what_is_left_of_other_keys_does_not_matter() {
     let images = Images::new();
-    for (name, keys, expected) in [("closed", "store/keys.1", &OLD[..]), ("adopted", "store/keys", &NEW)] {
+    for (name, keys, expected) in [("closed", "store/keys.1", &OLD[..]), ("installed", "store/keys", &NEW)] {
         let files = contents(&images.path(name).join(keys)).len();
         for gone in 0..=files {
             let path = images.path(&format!("{name} {gone}"));
@@ -134,7 +134,7 @@ fn what_is_left_of_other_keys_does_not_matter() {
 }
 
 #[test]
-fn keys_that_were_adopted_and_are_missing_are_noticed() {
+fn keys_that_were_installed_and_are_missing_are_noticed() {
     let images = Images::new();
     images.change("gone", |path| fs::remove_dir_all(path.join("store/keys.1")).unwrap());
     images.change("empty", |path| {
@@ -174,7 +174,7 @@ fn old_keys_go_with_the_last_who_reads_them() {
     drop(given_up);
     let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
     builder.put(vec![], None).unwrap();
-    store.adopt(builder).unwrap();
+    store.install(builder).unwrap();
     store.home.removals.wait();
     assert_eq!(generations(&path(&directory)), ["keys", "keys.2"]);
     assert_eq!(old.keys("", None, 9).unwrap().len(), 2);
