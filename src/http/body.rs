@@ -22,11 +22,7 @@ const PART_BYTES: usize = 96;
 /// Bodies up to this size need no admission before they are read: most of such a body arrives with the head.
 const SHORT_BYTES: usize = 32 << 10;
 
-/// The number of large bodies that may be arriving is this multiple of the writes that may wait for the disk. A body
-/// takes time to arrive, above all from a distant client, and the disk must not idle meanwhile.
-const MANY_ARRIVING: usize = 3;
-
-/// While the node is crowded, at least `SLOW_BYTES` of a body must arrive in each period of length `SLOW`.
+/// While bodies use more than half of their memory, at least `SLOW_BYTES` of each must arrive every `SLOW`.
 const SLOW: Duration = Duration::from_secs(2);
 const SLOW_BYTES: usize = 64 << 10;
 
@@ -61,10 +57,6 @@ impl<'a> BodyText<'a> {
         decode(&self.bytes)
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
     /// Drops the text, of which `parts` entries were parsed. Returns a value that counts the memory of these entries.
     pub(super) fn made_into(self, parts: usize) -> Result<HeldBytes<'a>, Problem> {
         let Self { bytes, mut held } = self;
@@ -95,57 +87,9 @@ pub(super) async fn json<'a>(app: &'a App, request: Request) -> Result<BodyText<
     })?
 }
 
-/// Decides on the admission of a write before its large body is read. Refuses the write if the node could not accept it
-/// now, or if too many large bodies are arriving. The caller keeps the result until the body has arrived. Returns
-/// `None` for short bodies, and for those over the size limit, which [`json`] refuses.
-pub(super) fn large_write<'a>(app: &'a App, headers: &HeaderMap) -> Result<Option<ArrivingBody<'a>>, Problem> {
-    let large = SHORT_BYTES + 1..=app.options.limits.request_bytes;
-    let Some(bytes) = length(headers).filter(|length| large.contains(length)) else { return Ok(None) };
-    let mut arriving = ArrivingBody::new(app, bytes);
-    arriving.has_place = app.node.would_write_behind(arriving.before, arriving.bytes_before, bytes)?;
-    let limit = may_arrive(app);
-    if arriving.before >= limit {
-        app.options.metrics.body_refused();
-        let detail = "as many large bodies as may be are on their way";
-        return Err(Problem::new(Kind::Overloaded, detail).with("limit", limit).set_by("CAUSEWAY_MAX_WAITING"));
-    }
-    Ok(Some(arriving))
-}
-
-/// Returns how many large bodies may be arriving at once.
-fn may_arrive(app: &App) -> usize {
-    MANY_ARRIVING * app.node.may_wait()
-}
-
-/// Counts a large body as arriving until this value is dropped.
-pub(super) struct ArrivingBody<'a> {
-    app: &'a App,
-    bytes: usize,
-    /// How many large bodies were arriving before this one, and their bytes.
-    before: usize,
-    bytes_before: usize,
-    has_place: bool,
-}
-
-impl<'a> ArrivingBody<'a> {
-    fn new(app: &'a App, bytes: usize) -> Self {
-        let before = app.arriving.fetch_add(1, Ordering::Relaxed);
-        let bytes_before = app.arriving_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Self { app, bytes, before, bytes_before, has_place: false }
-    }
-
-    /// Whether a place is reserved for the write. An idle node reserves none. The node accepts it when the body is
-    /// there, however many writes wait by then.
-    pub(super) fn has_place(&self) -> bool {
-        self.has_place
-    }
-}
-
-impl Drop for ArrivingBody<'_> {
-    fn drop(&mut self) {
-        self.app.arriving.fetch_sub(1, Ordering::Relaxed);
-        self.app.arriving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
+/// Returns the announced length of a large body; `None` for a short one, and for one over the size limit.
+pub(super) fn large_length(headers: &HeaderMap, limits: &HttpLimits) -> Option<usize> {
+    length(headers).filter(|length| (SHORT_BYTES + 1..=limits.request_bytes).contains(length))
 }
 
 fn length(headers: &HeaderMap) -> Option<usize> {
@@ -207,7 +151,7 @@ impl BodyProgress {
         Self { since: Instant::now(), bytes: 0 }
     }
 
-    /// Counts bytes that arrived. If the node is crowded and the body hardly makes progress, refuses the request: slow
+    /// Counts bytes that arrived. If memory is scarce and the body hardly makes progress, refuses the request: slow
     /// clients must not keep out others.
     fn check(&mut self, app: &App, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
@@ -215,7 +159,7 @@ impl BodyProgress {
             return Ok(());
         }
         let came = std::mem::replace(self, Self::new()).bytes;
-        if came >= SLOW_BYTES || !is_crowded(app) {
+        if came >= SLOW_BYTES || app.bodies.load(Ordering::Relaxed) <= app.options.limits.bodies_bytes / 2 {
             return Ok(());
         }
         app.options.metrics.body_refused();
@@ -223,15 +167,6 @@ impl BodyProgress {
             format!("{came} bytes of the body came in {} s, too few while there are many others", SLOW.as_secs());
         Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", SLOW_BYTES))
     }
-}
-
-/// Whether bodies take more than half of their memory, of their places, or of the bytes that may wait for the disk.
-fn is_crowded(app: &App) -> bool {
-    let load = |count: &AtomicUsize| count.load(Ordering::Relaxed);
-    let (arriving, arriving_bytes) = (load(&app.arriving), load(&app.arriving_bytes));
-    load(&app.bodies) > app.options.limits.bodies_bytes / 2
-        || arriving > may_arrive(app) / 2
-        || app.node.is_crowded(arriving_bytes)
 }
 
 fn too_large(app: &App) -> Problem {

@@ -179,9 +179,6 @@ struct App {
     options: HttpOptions,
     /// Bytes of request bodies in memory.
     bodies: AtomicUsize,
-    /// The number of large bodies that are arriving, and their bytes.
-    arriving: AtomicUsize,
-    arriving_bytes: AtomicUsize,
     answers: AnswerMemory,
     tokens: StateTokens,
     /// Permits for streams of cluster events.
@@ -209,8 +206,6 @@ pub fn app(node: NodeHandle, options: HttpOptions) -> Router {
         document: Document::new(&options, node.members().count),
         node,
         bodies: AtomicUsize::new(0),
-        arriving: AtomicUsize::new(0),
-        arriving_bytes: AtomicUsize::new(0),
         answers: AnswerMemory::new(options.limits.answers_bytes, metrics.clone()),
         tokens: StateTokens::new(),
         cluster_watchers: Arc::new(Semaphore::new(cluster::MAX_WATCHERS)),

@@ -9,7 +9,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::access::KeyAccess;
-use super::body::ArrivingBody;
 use super::openapi::refusals::refusals;
 use super::openapi::{Acks, IdempotencyKey, SessionHeaders};
 use super::problem::{self, Kind, Problem};
@@ -102,14 +101,12 @@ pub(super) async fn set(State(app): SharedApp, request: Request) -> Result<Respo
 
     let access = KeyAccess::of(request.extensions());
 
-    // A write that can't be admitted is refused before its body is sent, or at least before the body is parsed.
-    let arriving = body::large_write(&app, request.headers()).map_err(Problem::closing)?;
-    let text = body::json(&app, request).await?;
-    let is_expected = arriving.as_ref().is_some_and(ArrivingBody::has_place);
-    drop(arriving);
-    if !is_expected {
-        app.node.would_write(text.len())?;
+    // If the node would refuse the write, the client need not send a large body. The permit is dropped at once, so a
+    // body that never arrives keeps nobody out.
+    if let Some(bytes) = body::large_length(request.headers(), &app.options.limits) {
+        app.node.reserve(bytes).map_err(|error| Problem::from(error).closing())?;
     }
+    let text = body::json(&app, request).await?;
     let entries = json::values(&text.as_str()?, &app.options.limits)?;
     entries.iter().try_for_each(|(key, _)| access.to_key(key))?;
     // The entries stay in memory while the write waits for a context or for the disk, so they count until it is done.
@@ -118,8 +115,7 @@ pub(super) async fn set(State(app): SharedApp, request: Request) -> Result<Respo
     session.reached(&app).await?;
     let once = key.map(|key| IdempotentRequest { key, context: session.context.clone().unwrap_or_default() });
     let began = Instant::now();
-    let write = Write { entries, replaces, trace, once };
-    let written = if is_expected { app.node.write_expected(write).await? } else { app.node.write(write).await? };
+    let written = app.node.write(Write { entries, replaces, trace, once }).await?;
     if !written.replayed {
         app.options.metrics.written(began.elapsed());
     }

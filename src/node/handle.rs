@@ -70,14 +70,14 @@ pub(super) enum Command {
 /// requester has gone, because it uses memory until then.
 pub(super) struct AdmittedRequest<T> {
     reply: ReplySender<T>,
-    admitted: Permit,
+    permit: Permit,
     /// `None` for a push.
     under_way: Option<OpenWrite>,
 }
 
 impl<T: Send + 'static> AdmittedRequest<T> {
     pub(super) fn answer(self, outcome: T, batches: &mut ReplyBatches) {
-        self.admitted.answered();
+        self.permit.answered(std::time::Instant::now());
         drop(self.under_way);
         self.reply.give(outcome, batches);
     }
@@ -192,69 +192,29 @@ impl NodeHandle {
         &self.shared.members
     }
 
-    /// Checks whether a write of about `bytes` would be admitted now. If not, its body need not be read.
-    pub fn would_write(&self, bytes: usize) -> Result<(), SubmitError> {
-        self.would_take()?;
-        Ok(self.shared.writes.has_room(bytes)?)
-    }
-
-    /// Checks a write whose body has not arrived yet. `coming` other bodies with `coming_bytes` are arriving, too; they
-    /// count only if the node is busy. Returns whether a place was reserved for the write behind these others
-    /// ([`Self::write_expected`]).
-    pub fn would_write_behind(&self, coming: usize, coming_bytes: usize, bytes: usize) -> Result<bool, SubmitError> {
-        self.would_take()?;
-        let is_busy = self.shared.writes.is_busy();
-        let (coming, coming_bytes) = if is_busy { (coming, coming_bytes) } else { (0, 0) };
-        self.shared.writes.has_room_behind(coming, coming_bytes, bytes)?;
-        Ok(is_busy)
-    }
-
-    /// Whether the node is busy, and waiting and arriving bytes fill so much of the limit that other writes may be
-    /// refused.
-    pub fn is_crowded(&self, coming_bytes: usize) -> bool {
-        self.shared.writes.is_busy() && self.shared.writes.is_half_full(coming_bytes)
-    }
-
-    /// Checks whether the node takes any writes.
-    fn would_take(&self) -> Result<(), SubmitError> {
+    /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`] calls
+    /// this itself; call it earlier and drop the permit to refuse a write before its body is read.
+    pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
         if self.is_draining() {
             return Err(Draining.into());
         }
         if self.shared.view.borrow().read_only {
             return Err(WriteError::ReadOnly.into());
         }
-        Ok(self.has_room()?)
-    }
-
-    /// How many writes may wait at the disk's present speed.
-    pub fn may_wait(&self) -> usize {
-        self.shared.writes.may_wait()
+        self.has_room()?;
+        Ok(self.shared.writes.reserve(bytes)?)
     }
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        self.write_admitted(write, Admission::admit).await
-    }
-
-    /// Performs a write that [`Self::would_write_behind`] let in. It is admitted even if more writes wait by now than
-    /// the disk's present speed allows.
-    pub async fn write_expected(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        self.write_admitted(write, Admission::admit_expected).await
-    }
-
-    async fn write_admitted(
-        &self,
-        write: Write,
-        admit: fn(Arc<Admission>, usize) -> Result<Permit, Overloaded>,
-    ) -> Result<AcceptedWrite, SubmitError> {
         let bytes = write.entries.iter().map(|(key, value)| size(key, value.as_ref())).sum();
+        let permit = self.reserve(bytes)?;
         let under_way = Some(self.shared.gate.enter()?);
         self.take_room(bytes)?;
-        let admitted = admit(self.shared.writes.clone(), bytes)?;
         let (reply, outcome) = ReplySender::here();
         self.shared
             .commands
-            .send(Command::Write(write, AdmittedRequest { reply, admitted, under_way }))
+            .send(Command::Write(write, AdmittedRequest { reply, permit, under_way }))
             .map_err(|_| SubmitError::Stopping)?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
@@ -263,13 +223,13 @@ impl NodeHandle {
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
         let entries = push.ops.iter().flat_map(|op| &op.entries);
         let bytes = entries.map(|entry| size(&entry.key, entry.value.as_ref())).sum();
+        let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
             self.take_room(bytes)?;
         }
-        let admitted = self.shared.pushes.clone().admit(bytes)?;
         let (reply, outcome) = ReplySender::here();
-        let waiting = AdmittedRequest { reply, admitted, under_way: None };
+        let waiting = AdmittedRequest { reply, permit, under_way: None };
         self.shared.commands.send(Command::Push(push, waiting)).map_err(|_| PushError::Stopping)?;
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }

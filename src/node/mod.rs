@@ -28,7 +28,7 @@ mod state_receiver;
 mod tests;
 mod trimming;
 
-pub use admission::{AdmissionLimit, Overloaded};
+pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use handle::{ConfiguredMembers, NodeHandle, NodeStatus, NotReached, OriginGap, PushError, SubmitError};

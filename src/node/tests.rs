@@ -283,11 +283,27 @@ async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
 async fn a_node_that_is_being_drained_does_not_ask_for_the_body_of_a_write() {
     let running = start_on(Arc::default(), ROOMY);
     let handle = running.handle.clone();
-    handle.would_write(1).unwrap();
+    handle.reserve(1).unwrap();
     handle.set_draining(true);
-    assert!(matches!(handle.would_write(1), Err(SubmitError::Draining(_))));
+    assert!(matches!(handle.reserve(1), Err(SubmitError::Draining(_))));
     handle.set_draining(false);
-    handle.would_write(1).unwrap();
+    handle.reserve(1).unwrap();
+    tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_write_takes_no_disk_space_from_others() {
+    let storage = Arc::new(Gated::default());
+    let min_free_bytes = storage.disk_space().unwrap().free - 1_000;
+    let options = NodeOptions { min_free_bytes, ..options(AdmissionLimit { requests: 1, ..ROOMY }) };
+    let running = start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap();
+    let large = || running.handle.write(write("k", &"v".repeat(400)));
+    let only_permit = running.handle.reserve(1).unwrap();
+    for _ in 0..3 {
+        assert!(matches!(large().await, Err(SubmitError::Overloaded(_))));
+    }
+    drop(only_permit);
+    large().await.unwrap();
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -303,7 +319,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
         async move { handle.write(write("k", "v")).await }
     });
     wait_until(|| handle.status().waiting_requests == 1).await;
-    assert!(matches!(handle.would_write(1), Err(SubmitError::Overloaded(_))));
+    assert!(matches!(handle.reserve(1), Err(SubmitError::Overloaded(_))));
     let sender = Statement {
         node: NodeId(1),
         boot: 1,

@@ -75,27 +75,9 @@ async fn is_wanted(stream: &mut TcpStream) -> bool {
     beginning.ends_with(b"100")
 }
 
-/// Otherwise, a thousand clients could see one free place and all send their bodies.
-#[tokio::test]
-async fn no_more_large_bodies_are_on_their_way_than_three_times_as_many_as_writes_may_wait() {
-    let node = Node::alone(Setup { max_waiting: 2, ..Setup::default() }).await;
-    let mut slow = Vec::new();
-    for _ in 0..6 {
-        let mut stream = begin(&node, 1 << 20, true).await;
-        assert!(is_wanted(&mut stream).await);
-        slow.push(stream);
-    }
-    let refused = answer(&mut begin(&node, 1 << 20, true).await).await;
-    assert!(refused.starts_with("HTTP/1.1 503 ") && refused.contains("retry-after: 1\r\n"), "{refused}");
-    node.put("small", "value").await;
-    // The node gives up slow bodies when others need their places.
-    let wanted = async || is_wanted(&mut begin(&node, 1 << 20, true).await).await.then_some(());
-    until(wanted, async || "they keep their places".to_owned()).await;
-}
-
 /// A client may announce a body and never send it.
 #[tokio::test]
-async fn large_bodies_that_do_not_come_keep_nobody_out_as_long_as_the_disk_keeps_up() {
+async fn large_bodies_that_do_not_come_keep_nobody_out() {
     let node = Node::alone(Setup::default()).await;
     let mut slow = Vec::new();
     // Twice as many bytes as may wait.
@@ -126,32 +108,6 @@ async fn while_many_small_writes_wait_a_large_one_has_a_place() {
     };
     let (many, large) = tokio::join!(many, large);
     assert!(large.status == 200 && many.iter().all(|answer| answer.status == 200), "{large:?}");
-}
-
-/// Otherwise the node would read them all and then refuse most of them.
-#[tokio::test(flavor = "multi_thread")]
-async fn while_many_writes_wait_large_bodies_on_their_way_count_as_waiting() {
-    let (node, storage) = Node::with_faults(Setup::default()).await;
-    storage.hold_commits.store(true, Ordering::SeqCst);
-    let many = many_writes(&node);
-    let others = async {
-        until_waiting(&node, MANY).await;
-        let mut slow = Vec::new();
-        loop {
-            let mut stream = begin(&node, 1 << 20, true).await;
-            if !is_wanted(&mut stream).await {
-                break;
-            }
-            slow.push(stream);
-        }
-        assert_eq!(slow.len(), 6, "a twelfth of 64 MiB, and what goes over it");
-        // The node gives up slow bodies when others need the room.
-        let wanted = async || is_wanted(&mut begin(&node, 1 << 20, true).await).await.then_some(());
-        until(wanted, async || "they keep their bytes".to_owned()).await;
-        storage.hold_commits.store(false, Ordering::SeqCst);
-    };
-    let (many, ()) = tokio::join!(many, others);
-    assert!(many.iter().all(|answer| answer.status == 200));
 }
 
 #[tokio::test]
