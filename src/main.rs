@@ -348,7 +348,10 @@ fn request_limits(node: NodeHandle, requests: http::HttpMetrics) -> Vec<LimitWat
             what: "bytes of answers are not taken, or requests for many keys are under way",
             refused: Box::new(move || answers.refused_answers()),
         },
-        LimitWatch { what: "requests wait for the disk", refused: Box::new(move || node.status().refused_requests) },
+        LimitWatch {
+            what: "requests wait for the disk",
+            refused: Box::new(move || node.inspector().status().refused_requests),
+        },
         LimitWatch { what: "bytes of requests are in memory", refused: Box::new(move || requests.refused_bodies()) },
     ]
 }

@@ -98,7 +98,7 @@ async fn instant(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), P
     if !node.until(PUBLISHED, includes).await {
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     }
-    let view = node.status().view;
+    let view = node.view();
     let state =
         StateHead { vector: snapshot.vector().clone(), ancestry: (*view.ancestry).clone(), keys: view.totals.keys };
     let members = node.members();

@@ -1,7 +1,7 @@
 //! Reads the bodies of requests. The size of a body, its duration, and the memory of all bodies are bounded.
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};

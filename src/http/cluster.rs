@@ -181,7 +181,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 )]
 pub(super) async fn cluster(State(app): SharedApp, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let reports = app.node.ask(None, PATIENCE).await;
+    let reports = app.node.inspector().ask(None, PATIENCE).await;
     let nodes = nodes(&app, reports).await?;
     Ok(view::json(&whole(&app, &nodes)))
 }
@@ -200,7 +200,7 @@ fn whole<'a>(app: &'a App, nodes: &'a [ClusterNodeView]) -> ClusterView<'a> {
 /// Returns all nodes of the configured list by id. Those with an unknown id come last.
 async fn nodes(app: &Arc<App>, reports: Vec<Option<PeerReport>>) -> Result<Vec<ClusterNodeView>, Problem> {
     let node = app.node.clone();
-    let own = blocking(move || Ok(node.recent_facts()?)).await?;
+    let own = blocking(move || Ok(node.inspector().recent_facts()?)).await?;
     let ways = own.links.iter().zip(reports);
     let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report)).collect();
     let facts = Some(NodeReportView::from(&*own));
@@ -235,7 +235,7 @@ pub(super) async fn events(State(app): SharedApp, request: Request) -> Result<Re
         let detail = "as many as may are watching the cluster from this node already";
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
-    let nodes = nodes(&app, app.node.ask(None, FIRST_PATIENCE).await).await?;
+    let nodes = nodes(&app, app.node.inspector().ask(None, FIRST_PATIENCE).await).await?;
     let first = event(&app, &nodes);
     let watcher = ClusterWatcher { app: app.clone(), shown: nodes, at: Instant::now() };
     Ok(sse::answer(&request, &app, first, place, |events| watcher.run(events)))
@@ -272,7 +272,7 @@ impl ClusterWatcher {
     async fn changed(&self) -> Result<Vec<ClusterNodeView>, StreamEnd> {
         loop {
             let node = &self.app.node;
-            let before = away(&node.status().view);
+            let before = away(&node.view());
             // A link that fails or recovers is shown at once.
             node.until(SHORTEST_PAUSE, |view| away(view) != before).await;
             // If the node has ended, the call above does not wait.
@@ -281,9 +281,9 @@ impl ClusterWatcher {
             }
             let asking = node.clone();
             // Nodes that don't answer must not delay this event. New reports are in the next one.
-            tokio::spawn(async move { asking.ask(None, PATIENCE).await });
+            tokio::spawn(async move { asking.inspector().ask(None, PATIENCE).await });
             // The error was logged already.
-            let nodes = nodes(&self.app, node.last_reports()).await.map_err(|_| StreamEnd::Failed)?;
+            let nodes = nodes(&self.app, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
             if self.at.elapsed() >= LONGEST_PAUSE || !same(&nodes, &self.shown) {
                 return Ok(nodes);
             }

@@ -48,9 +48,9 @@ refusals!(Refusals: query::NONE_KNOWN);
 )]
 pub(super) async fn latency(State(app): SharedApp, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let view = app.node.status().view;
+    let view = app.node.view();
     let peers = view.links.iter().map(|link| {
-        let points = app.node.latencies(link).into_iter();
+        let points = app.node.inspector().latencies(link).into_iter();
         let points = points.map(|(at, latency)| LatencyPoint { at: time(at), latency: latency.into() });
         PeerLatencies { node: link.node.map(|node| node.0), points: points.collect() }
     });

@@ -72,7 +72,7 @@ pub(super) async fn pending(State(app): SharedApp, request: Request) -> Result<R
 }
 
 fn report(app: &App, peer: NodeId) -> Result<PendingView, Problem> {
-    let view = app.node.status().view;
+    let view = app.node.view();
     let link = view.links.iter().find(|link| link.node == Some(peer)).ok_or_else(|| {
         let detail = format!("this node knows no peer {}; GET /status lists those it has", peer.0);
         Problem::new(Kind::UnknownPeer, detail).with("peer", peer.0)
@@ -90,8 +90,8 @@ fn report(app: &App, peer: NodeId) -> Result<PendingView, Problem> {
     Ok(PendingView {
         peer: peer.0,
         ops: lacks.iter().map(OpRange::count).sum(),
-        bytes: app.node.op_bytes(&lacks)?,
-        oldest: app.node.oldest(&lacks)?.map(time),
+        bytes: app.node.inspector().op_bytes(&lacks)?,
+        oldest: app.node.inspector().oldest(&lacks)?.map(time),
         keys: keys.into_iter().take(MAX_KEYS).map(PendingKeyView::from).collect(),
         keys_left_out,
         ops_looked_at: stored.len(),

@@ -233,9 +233,9 @@ pub(super) async fn status(State(app): SharedApp, request: Request) -> Result<Re
 }
 
 fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
-    let status = node.status();
+    let status = node.inspector().status();
     let view: &View = &status.view;
-    let facts = node.facts(None)?;
+    let facts = node.inspector().facts(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
     let members = facts.members.unwrap_or_default();
     Ok(StatusView {
@@ -287,7 +287,7 @@ fn peer(node: &NodeHandle, view: &View, index: usize, link: &LinkReport) -> Peer
     let protocol = view.links.get(index).and_then(|link| link.protocol);
     PeerView {
         node: link.to,
-        version: node.version_of(LinkId(index)),
+        version: node.inspector().version_of(LinkId(index)),
         protocol: protocol.map(ProtocolView::from),
         way: link.into(),
     }
@@ -347,7 +347,7 @@ refusals!(
     ),
 )]
 pub(super) async fn ready(State(app): SharedApp) -> Result<Healthy, Problem> {
-    let view = app.node.status().view;
+    let view = app.node.view();
     if view.read_only {
         let detail = "a commit failed; this node still answers reads, and takes writes again after a restart";
         return Err(Problem::new(Kind::ReadOnly, detail));

@@ -95,7 +95,7 @@ fn gone() -> Problem {
 
 /// Returns the published view. A state transfer replaces the log before its view is published; this waits for it.
 async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
-    let view = node.status().view;
+    let view = node.view();
     match node.log_start() {
         start if view.position < start => {
             let stopping = || Problem::new(Kind::Stopping, "this node is stopping");
@@ -122,9 +122,7 @@ async fn resumed(app: &App, given: Cursor) -> Result<Option<Cursor>, Problem> {
     let is_good = match given {
         Cursor::Start => has_start == 0,
         Cursor::Behind { position, dot, log } => log == log_id && op_at(&app.node, position).await? == Some(dot),
-        Cursor::Here { position, run, log } => {
-            log == log_id && run == app.run && position <= app.node.status().view.position
-        }
+        Cursor::Here { position, run, log } => log == log_id && run == app.run && position <= app.node.view().position,
     };
     Ok(is_good.then_some(given))
 }

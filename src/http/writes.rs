@@ -98,8 +98,8 @@ pub(super) async fn receipt(
     if dot.counter > MAX_COUNTER {
         return Err(Problem::new(Kind::BadDot, format!("{dot} has a counter that can't be")));
     }
-    let reports = app.node.ask(Some(dot), PATIENCE).await;
-    let view = app.node.status().view;
+    let reports = app.node.inspector().ask(Some(dot), PATIENCE).await;
+    let view = app.node.view();
     let includes = |link: &LinkView| link.vector.as_ref().is_some_and(|theirs| view.ancestry.covers(theirs, dot));
     let says = |report: &Option<PeerReport>| of_write(report.as_ref(), dot).is_some_and(|receipt| receipt.has);
     if !view.ancestry.covers(&view.vector, dot) && !view.links.iter().any(includes) && !reports.iter().any(says) {
@@ -130,11 +130,11 @@ fn unknown(app: &App, dot: Dot, reports: &[Option<PeerReport>]) -> Problem {
 }
 
 fn report(app: &App, dot: Dot, reports: &[Option<PeerReport>]) -> Result<WriteView, Problem> {
-    let view = app.node.status().view;
-    let stored = app.node.logged(dot)?;
+    let view = app.node.view();
+    let stored = app.node.inspector().logged(dot)?;
     let op = stored.map(|stored| format::op::decode(&stored.bytes)).transpose();
     let op: Option<Op> = op.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}")))?;
-    let own = app.node.facts(Some(dot))?;
+    let own = app.node.inspector().facts(Some(dot))?;
     let mut nodes: Vec<WriteNodeView> = (0..view.links.len())
         .map(|index| {
             let report = reports.get(index).and_then(Option::as_ref);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Instant;
 
-use super::handle::Command;
+use super::command::{Command, WorkOutcome};
 use super::observer::Observer;
 use crate::replica::{Append, Checkpoint};
 use crate::storage::{StateBuilder, Storage, StorageError};
 
-/// A change of the store. The committer reports the outcome of each to the owner as a [`Command`].
+/// A change of the store. The committer reports the outcome of each to the owner.
 pub(super) enum Work {
     /// Make these ops durable in one commit, with the checkpoint after the last of them.
     Commit { appends: Vec<Append>, checkpoint: Checkpoint },
@@ -32,13 +32,13 @@ pub(super) struct Committer {
 impl Committer {
     pub(super) fn run(self) {
         for work in &self.inbox {
-            if self.done.send(self.carry_out(work)).is_err() {
+            if self.done.send(Command::Done(self.carry_out(work))).is_err() {
                 return;
             }
         }
     }
 
-    fn carry_out(&self, work: Work) -> Command {
+    fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
             Work::Commit { appends, checkpoint } => {
                 let began = Instant::now();
@@ -46,13 +46,11 @@ impl Committer {
                 if outcome.is_ok() {
                     self.observer.committed(appends.len(), began.elapsed());
                 }
-                Command::Committed { through: checkpoint.position, outcome }
+                WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
-            Work::Trim { through } => Command::Trimmed { outcome: attempt(|| self.storage.trim(through)) },
-            Work::GiveUpLog => Command::Trimmed { outcome: attempt(|| self.storage.give_up_log()) },
-            Work::Install { builder } => {
-                Command::Installed { outcome: attempt(|| self.storage.install(builder).map(Box::new)) }
-            }
+            Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
+            Work::GiveUpLog => WorkOutcome::Trim(attempt(|| self.storage.give_up_log())),
+            Work::Install { builder } => WorkOutcome::Install(attempt(|| self.storage.install(builder).map(Box::new))),
         }
     }
 }

@@ -107,7 +107,7 @@ impl NodeHandle {
         let DrainStart { since, all } = began.as_mut()?;
         let writes_under_way = gate.writes.load(Ordering::SeqCst);
         // The view is read after the count, so it includes all writes answered by then.
-        let view = self.status().view;
+        let view = self.view();
         let behind = match (&*all, writes_under_way) {
             (None, 0) => self.behind(&view, all.insert(view.vector.clone())),
             (None, _) => self.behind(&view, &view.vector),

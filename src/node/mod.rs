@@ -12,32 +12,36 @@
 
 mod accept_times;
 mod admission;
+mod command;
 mod committer;
 mod disk_reserve;
 mod draining;
 mod handle;
 mod history;
+mod inspector;
 mod observer;
 mod owner;
 mod peer_reports;
-mod progress;
 mod replies;
 mod start;
-mod state_receiver;
+mod state_transfer;
 #[cfg(test)]
 mod tests;
 mod trimming;
+mod waiting;
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};
-pub use handle::{ConfiguredMembers, NodeHandle, NodeStatus, NotReached, OriginGap, PushError, SubmitError};
+pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
 pub use history::STEP_MS;
+pub use inspector::{Inspector, NodeStatus};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use peer_reports::{PeerQuestion, PeerReport};
-pub use progress::{TransferProgress, TransferTotals};
 pub use replies::deliver_replies;
 pub use start::{NodeOptions, RunningNode, start};
+pub use state_transfer::{TransferProgress, TransferTotals};
+pub use waiting::{NotReached, OriginGap};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::command::{AdmittedRequest, Command, WorkOutcome};
 use super::committer::Work;
-use super::handle::{AdmittedRequest, Command};
 use super::history::History;
 use super::observer::Observer;
-use super::progress::TransferProgress;
 use super::replies::ReplyBatches;
-use super::state_receiver::TransferReceiver;
+use super::state_transfer::TransferProgress;
+use super::state_transfer::TransferReceiver;
 use super::trimming::{LOOK_EVERY, Trimming};
 use super::wall_now;
-use crate::causality::{Dot, NodeId};
+use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
     AcceptedWrite, Append, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica,
     RequestId, SendOrder, TICK_MS, View, WriteError,
@@ -36,7 +36,7 @@ pub(super) struct Owner {
     pub(super) inbox: Receiver<Command>,
     pub(super) work: Sender<Work>,
     pub(super) history: Arc<History>,
-    pub(super) state_receiver: Arc<TransferReceiver>,
+    pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) view: watch::Sender<Arc<View>>,
@@ -115,32 +115,35 @@ impl Owner {
                 self.waiting.pushes.insert(request, waiting);
                 self.feed(Input::Push { request, push });
             }
-            Command::Answered { link, carried, answer } => self.feed(Input::Answered { link, carried, answer }),
-            Command::ChunkAnswered { link, answer, taken } => self.feed(Input::ChunkAnswered { link, answer, taken }),
-            Command::SendFailed { link, rejection } => self.feed(Input::SendFailed { link, rejection }),
-            Command::Committed { through, outcome } => self.committed(through, outcome),
-            Command::Trimmed { outcome } => {
-                self.waiting.committing = false;
-                let is_news = self.trimming.is_news(outcome.is_err());
-                match outcome {
-                    Ok(floor) => self.feed(Input::Trimmed { floor }),
-                    Err(error) if is_news => tracing::error!(%error, "old ops could not be dropped from the log"),
-                    Err(_) => {}
-                }
-            }
+            Command::Input(input) => self.feed(input),
             // There is no other installation: no transfer begins before this one is installed.
             Command::Install { builder, progress, reply } => {
                 self.waiting.installation = Some(Installation { builder: Some(builder), progress, reply });
             }
-            Command::Installed { outcome } => self.installed(outcome),
+            Command::Done(outcome) => {
+                self.waiting.committing = false;
+                match outcome {
+                    WorkOutcome::Commit(outcome) => self.committed(outcome),
+                    WorkOutcome::Trim(outcome) => self.trimmed(outcome),
+                    WorkOutcome::Install(outcome) => self.installed(outcome),
+                }
+            }
             Command::Stop => self.waiting.stopping = true,
         }
     }
 
-    fn committed(&mut self, through: u64, outcome: Result<(), StorageError>) {
-        self.waiting.committing = false;
+    fn trimmed(&mut self, outcome: Result<VersionVector, StorageError>) {
+        let is_news = self.trimming.is_news(outcome.is_err());
         match outcome {
-            Ok(()) => {
+            Ok(floor) => self.feed(Input::Trimmed { floor }),
+            Err(error) if is_news => tracing::error!(%error, "old ops could not be dropped from the log"),
+            Err(_) => {}
+        }
+    }
+
+    fn committed(&mut self, outcome: Result<u64, StorageError>) {
+        match outcome {
+            Ok(through) => {
                 // The next commit starts first, so that the disk is busy while this commit's requests are answered.
                 self.commit();
                 self.history.visible(through, wall_now());
@@ -156,7 +159,6 @@ impl Owner {
     }
 
     fn installed(&mut self, outcome: Result<Box<InstalledState>, StorageError>) {
-        self.waiting.committing = false;
         let Some(Installation { progress, reply, .. }) = self.waiting.installation.take() else { return };
         let TransferProgress { peer, began, keys, bytes, .. } = progress;
         let outcome = match outcome {
@@ -221,7 +223,7 @@ impl Owner {
         self.note_damage();
         let view = self.view.borrow().clone();
         // An unfinished state transfer keeps ops in the log.
-        self.state_receiver.end_if_over(&view);
+        self.transfer_receiver.end_if_over(&view);
         // A store that failed accepts no more changes.
         if view.read_only {
             return None;

@@ -9,15 +9,16 @@ use std::{io, thread};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
+use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::DiskReserve;
-use super::handle::{Command, ConfiguredMembers, HandleShared, NodeHandle};
+use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
 use super::history::History;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_QUESTIONS, PeerQuestion, PeerReports};
-use super::progress::Transfers;
-use super::state_receiver::TransferReceiver;
+use super::state_transfer::TransferReceiver;
+use super::state_transfer::Transfers;
 use super::trimming::Trimming;
 use super::wall_now;
 use crate::causality::{MAX_INCARNATIONS, NodeId};
@@ -82,7 +83,7 @@ pub fn start(
     let (work, committer_inbox) = channel();
     let (ended_sender, ended) = oneshot::channel();
     let transfers = Arc::new(Transfers::new(orders.len()));
-    let state_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
+    let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
 
     let committer = Committer {
         storage: storage.clone(),
@@ -99,7 +100,7 @@ pub fn start(
         inbox,
         work,
         history: history.clone(),
-        state_receiver: state_receiver.clone(),
+        transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
         orders: order_senders,
         view: view_sender,
@@ -121,7 +122,7 @@ pub fn start(
             gate: Arc::default(),
             history,
             transfers,
-            state_receiver,
+            transfer_receiver,
             peers,
             started: wall_now(),
         }),

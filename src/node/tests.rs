@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-mod state;
+mod state_transfer;
 
 use super::*;
 use crate::causality::{CausalContext, NodeId, VersionVector};
@@ -175,7 +175,7 @@ async fn what_gathers_during_a_commit_goes_into_the_next_as_one_group() {
             tokio::spawn(async move { handle.write(write("k", &index.to_string())).await })
         })
         .collect();
-    wait_until(|| handle.status().waiting_requests == 20).await;
+    wait_until(|| handle.inspector().status().waiting_requests == 20).await;
     assert!(handle.snapshot().unwrap().siblings("k").unwrap().is_empty(), "nothing is readable before it is durable");
     drop(held);
     let mut contexts: Vec<CausalContext> = Vec::new();
@@ -205,8 +205,8 @@ async fn who_waits_for_the_log_to_go_on_is_told_when_it_has_and_when_it_can_not(
         let handle = handle.clone();
         async move { handle.write(write("k", "v")).await }
     });
-    wait_until(|| handle.status().waiting_requests == 1).await;
-    assert_eq!(handle.status().view.position, 0, "nothing is visible before it is durable");
+    wait_until(|| handle.inspector().status().waiting_requests == 1).await;
+    assert_eq!(handle.view().position, 0, "nothing is visible before it is durable");
     assert!(!waiting.is_finished());
     drop(held);
     let dot = written.await.unwrap().unwrap().dot;
@@ -230,7 +230,7 @@ async fn a_failed_commit_leaves_a_read_only_node_that_says_so() {
     storage.fail.store(false, Ordering::SeqCst);
     let refused = handle.write(write("k", "after")).await;
     assert!(matches!(refused, Err(SubmitError::Refused(WriteError::ReadOnly))), "{refused:?}");
-    assert!(handle.status().view.read_only);
+    assert!(handle.view().read_only);
     assert_eq!(&*handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "before");
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
@@ -269,7 +269,7 @@ async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
             tokio::spawn(async move { handle.write(write("k", "v")).await })
         })
         .collect();
-    wait_until(|| handle.status().waiting_requests == 2).await;
+    wait_until(|| handle.inspector().status().waiting_requests == 2).await;
     assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Overloaded(_))));
     drop(held);
     for write in waiting {
@@ -318,7 +318,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
         let handle = handle.clone();
         async move { handle.write(write("k", "v")).await }
     });
-    wait_until(|| handle.status().waiting_requests == 1).await;
+    wait_until(|| handle.inspector().status().waiting_requests == 1).await;
     assert!(matches!(handle.reserve(1), Err(SubmitError::Overloaded(_))));
     let sender = Statement {
         node: NodeId(1),
@@ -350,7 +350,7 @@ async fn writes_whose_clients_went_away_count_until_the_disk_has_them() {
     }
     assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Overloaded(_))));
     drop(held);
-    wait_until(|| handle.status().waiting_requests == 0).await;
+    wait_until(|| handle.inspector().status().waiting_requests == 0).await;
     handle.write(write("k", "v")).await.unwrap();
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
@@ -365,7 +365,7 @@ async fn a_stop_finishes_what_was_taken_in() {
         let handle = handle.clone();
         async move { handle.write(write("k", "v")).await }
     });
-    wait_until(|| handle.status().waiting_requests == 1).await;
+    wait_until(|| handle.inspector().status().waiting_requests == 1).await;
     let stopping = tokio::task::spawn_blocking(|| running.stop());
     drop(held);
     under_way.await.unwrap().unwrap();
@@ -382,7 +382,7 @@ async fn a_node_stops_while_clients_go_on_writing() {
             tokio::spawn(async move { while handle.write(write("k", "v")).await.is_ok() {} })
         })
         .collect();
-    wait_until(|| running.handle.status().view.vector.len() == 1).await;
+    wait_until(|| running.handle.view().vector.len() == 1).await;
     let stopping = tokio::task::spawn_blocking(|| running.stop());
     tokio::time::timeout(Duration::from_secs(10), stopping).await.expect("it ends though clients go on").unwrap();
     for client in clients {

@@ -21,7 +21,7 @@ mod questions;
 mod receiver;
 mod resolver;
 mod sender;
-mod state_sender;
+mod state_transfer;
 #[cfg(test)]
 mod tests;
 mod transport;

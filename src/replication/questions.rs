@@ -84,7 +84,7 @@ pub(super) async fn stay_told(node: NodeHandle) {
             _ = node.advanced(u64::MAX) => return,
             () = sleep(pause) => {}
         }
-        node.ask(None, PATIENCE).await;
+        node.inspector().ask(None, PATIENCE).await;
         pause = EVERY;
     }
 }
@@ -135,7 +135,7 @@ async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusC
     if question.to.is_some_and(|to| NodeId(to) != own) {
         return Err((StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own }.to_string()));
     }
-    let facts = tokio::task::spawn_blocking(move || node.facts(question.about)).await;
+    let facts = tokio::task::spawn_blocking(move || node.inspector().facts(question.about)).await;
     let failed = |why: String| (StatusCode::INTERNAL_SERVER_ERROR, why);
     facts.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
 }

@@ -10,7 +10,7 @@ use tracing::{Instrument, Span};
 
 use super::SenderOptions;
 use super::failure::PushFailure;
-use super::state_sender::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
+use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
 use super::transport::Transport;
 use crate::causality::{Dot, NodeId, Origin};
 use crate::format::message;
@@ -99,7 +99,7 @@ impl Sender {
     /// Whether the peer no longer needs the state transfer, even if another node supplied the state.
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
-        let view = self.handle.status().view;
+        let view = self.handle.view();
         gets_ops || view.links.get(self.link.0).is_some_and(|link| view.has(link, transfer.vector()))
     }
 
@@ -136,7 +136,8 @@ impl Sender {
 
     /// Sends the next chunk of this node's state.
     async fn chunk(&mut self, peer: NodeId, order: SendOrder) {
-        let span = self.transfer.as_ref().map_or_else(|| state_sender::span(peer), |transfer| transfer.span().clone());
+        let span =
+            self.transfer.as_ref().map_or_else(|| state_transfer::span(peer), |transfer| transfer.span().clone());
         let outcome = self.try_chunk(peer, order.push, &span).instrument(span.clone()).await;
         let (about, answer) = match &outcome {
             Ok(ChunkAnswer { answer, .. }) => (Vec::new(), Ok(answer)),

@@ -301,7 +301,7 @@ async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push
     let keys = snapshot.chunk(None, BatchLimit { ops: usize::MAX, bytes: usize::MAX }).unwrap().keys;
     let keys = keys.iter().map(|(key, bytes)| (key.as_str().into(), format::siblings::decode(bytes).unwrap()));
     let keys: Vec<_> = keys.collect();
-    let (vector, ancestry) = (snapshot.vector().clone(), (*from.status().view.ancestry).clone());
+    let (vector, ancestry) = (snapshot.vector().clone(), (*from.view().ancestry).clone());
     let head = Some(StateHead { vector, ancestry, keys: keys.len() as u64 });
     let chunk = TransferChunk { push, transfer: getrandom::u64().unwrap(), after: None, head, keys, is_last: true };
     match if up.load(Ordering::SeqCst) { to.receive_chunk(chunk, 0).await.ok() } else { None } {

@@ -11,12 +11,12 @@ use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricT
 
 use super::{MetricsOptions, UNIQUE, seconds_since};
 use crate::causality::WallMs;
-use crate::node::{NodeHandle, NodeStatus, TransferProgress, TransferTotals, wall_now};
+use crate::node::{Inspector, NodeStatus, TransferProgress, TransferTotals, wall_now};
 use crate::replica::{LinkView, OpRange, View};
 use crate::storage::Damage;
 
 pub(super) struct NodeCollector {
-    handle: NodeHandle,
+    inspector: Inspector,
     options: MetricsOptions,
     /// The newest clock reading of any op here.
     newest_reading: Arc<AtomicU64>,
@@ -26,18 +26,18 @@ pub(super) struct NodeCollector {
 
 impl NodeCollector {
     pub(super) fn new(
-        handle: NodeHandle,
+        inspector: Inspector,
         options: MetricsOptions,
         newest_reading: Arc<AtomicU64>,
         started: WallMs,
     ) -> Self {
-        let mut scraped = Self { handle, options, newest_reading, started, descriptions: Vec::new() };
+        let mut scraped = Self { inspector, options, newest_reading, started, descriptions: Vec::new() };
         scraped.descriptions = scraped.collect().iter().map(describe).collect();
         scraped
     }
 
     fn of_node(&self, view: &View, families: &mut MetricFamilies) {
-        let members = self.handle.members();
+        let members = self.inspector.members();
         let build = [
             ("version", env!("CARGO_PKG_VERSION")),
             ("revision", self.options.revision.unwrap_or("unknown")),
@@ -81,20 +81,20 @@ impl NodeCollector {
     }
 
     fn of_storage(&self, families: &mut MetricFamilies) {
-        let Damage { keys, log, found } = self.handle.damage();
+        let Damage { keys, log, found } = self.inspector.damage();
         let damage = "1 while records of that part of the data are known to be damaged.";
         families.labelled("causeway_damage", damage, &[("part", "keys")], f64::from(keys));
         families.labelled("causeway_damage", damage, &[("part", "log")], f64::from(log));
         let read = "How often a stored record was read that is damaged, the same or another.";
         families.counter("causeway_damaged_records_total", read, &[], found);
-        if let Ok(log) = self.handle.log_size() {
+        if let Ok(log) = self.inspector.log_size() {
             families.gauge("causeway_log_ops", "Ops in the op log.", log.ops as f64);
             families.gauge("causeway_log_bytes", "Encoded bytes of the ops in the op log.", log.bytes as f64);
         }
-        if let Ok(bytes) = self.handle.disk_bytes() {
+        if let Ok(bytes) = self.inspector.disk_bytes() {
             families.gauge("causeway_disk_bytes", "What the node's data takes on disk.", bytes as f64);
         }
-        if let Ok(space) = self.handle.disk_space() {
+        if let Ok(space) = self.inspector.disk_space() {
             families.gauge(
                 "causeway_disk_size_bytes",
                 "Size of the file system that the data is on.",
@@ -110,7 +110,7 @@ impl NodeCollector {
 
     fn of_queues(&self, view: &View, families: &mut MetricFamilies) {
         let MetricsOptions { admission, max_delivery_buffer_ops, max_delivery_buffer_bytes, .. } = self.options;
-        let status = self.handle.status();
+        let status = self.inspector.status();
         families.gauge(
             "causeway_waiting_requests",
             "Writes and pushes that wait for the disk.",
@@ -260,7 +260,7 @@ impl NodeCollector {
             &peer,
             lacks.iter().map(OpRange::count).sum::<u64>() as f64,
         );
-        if let Ok(bytes) = self.handle.op_bytes(&lacks) {
+        if let Ok(bytes) = self.inspector.op_bytes(&lacks) {
             families.labelled(
                 "causeway_peer_to_ship_bytes",
                 "Encoded bytes of the ops that the peer lacks.",
@@ -283,7 +283,7 @@ impl NodeCollector {
         if lacks.is_empty() {
             return Some(0.0);
         }
-        self.handle.oldest(lacks).ok()?.map(|oldest| seconds_since(oldest, now))
+        self.inspector.oldest(lacks).ok()?.map(|oldest| seconds_since(oldest, now))
     }
 }
 
@@ -294,7 +294,7 @@ impl Collector for NodeCollector {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let mut families = MetricFamilies::default();
-        let status = self.handle.status();
+        let status = self.inspector.status();
         let view = status.view.clone();
         self.of_node(&view, &mut families);
         self.of_storage(&mut families);

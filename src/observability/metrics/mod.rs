@@ -157,7 +157,7 @@ impl NodeMetrics {
 
     /// Registers the metrics that are read from the node when Prometheus asks.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
-        let scraped = NodeCollector::new(handle, options, self.newest_reading.clone(), self.started);
+        let scraped = NodeCollector::new(handle.inspector(), options, self.newest_reading.clone(), self.started);
         registry.register(Box::new(scraped)).expect(UNIQUE);
     }
 }

@@ -30,7 +30,7 @@ pub struct LimitWatch {
 pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     // The count begins at 0, so refusals before the first check are included.
     let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
-    let mut disk = DiskWatch { min_free: node.min_free_bytes(), is_low: false };
+    let mut disk = DiskWatch { min_free: node.inspector().min_free_bytes(), is_low: false };
     let mut room = SpaceWatch::default();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -51,7 +51,7 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
         }
         // The disk may be on a network that hangs. Errors are reported by what needs the disk.
         let asked = node.clone();
-        if let Ok(Ok(space)) = spawn_blocking(move || asked.disk_space()).await {
+        if let Ok(Ok(space)) = spawn_blocking(move || asked.inspector().disk_space()).await {
             disk.look(space);
         }
         room.look(node.has_room(), Instant::now());

@@ -138,12 +138,12 @@ impl Setup {
 
 impl Node {
     pub(super) fn vector(&self) -> VersionVector {
-        self.handle.status().view.vector.clone()
+        self.handle.view().vector.clone()
     }
 
     /// Returns what the node knows about a peer, by the peer's index in the setup.
     pub(super) fn link(&self, index: usize) -> LinkView {
-        self.handle.status().view.links[index].clone()
+        self.handle.view().links[index].clone()
     }
 
     /// Waits until the node reports that this peer does not answer.

@@ -45,7 +45,7 @@ async fn until_filling(node: &Node, keys: u64) -> Value {
 
 /// Waits until both nodes have the same data, including this many other keys.
 pub(super) async fn until_same(nodes: &[Node], others: u64) {
-    let has_all = |node: &Node| node.handle.status().view.totals.keys == KEYS as u64 + others;
+    let has_all = |node: &Node| node.handle.view().totals.keys == KEYS as u64 + others;
     let same = async || (nodes.iter().all(has_all) && nodes[0].vector() == nodes[1].vector()).then_some(());
     until(same, async || format!("{}\n{}", nodes[0].api.status().await, nodes[1].api.status().await)).await;
     let mut found = Vec::new();
@@ -91,11 +91,11 @@ async fn a_node_that_lacks_what_no_log_has_gets_the_whole_state_while_both_go_on
     assert_eq!(filled.api.status().await["catching_up"], Value::Null);
     let ended = async || giver.api.status().await["peers"][0]["state_transfer"].is_null().then_some(());
     until(ended, async || giver.api.status().await.to_string()).await;
-    let (sent, received) = (giver.handle.status().moved, filled.handle.status().moved);
+    let (sent, received) = (giver.handle.inspector().status().moved, filled.handle.inspector().status().moved);
     assert_eq!((sent.sent_keys, received.received_keys), (KEYS as u64, KEYS as u64));
     assert_eq!((sent.sent_bytes, received.received_bytes), (received.received_bytes, sent.sent_bytes));
     // One transfer was enough. From then on, the nodes send single ops again.
-    assert_eq!(filled.handle.status().view.installations, 1);
+    assert_eq!(filled.handle.view().installations, 1);
     giver.api.set("after", "it").await;
     filled.api.until_reads("after", "it").await;
 }
@@ -111,9 +111,9 @@ async fn a_way_that_is_cut_in_the_middle_loses_nothing() {
         plan.heal();
     }
     until_same(&nodes, 0).await;
-    let moved = nodes[0].handle.status().moved;
+    let moved = nodes[0].handle.inspector().status().moved;
     assert!(moved.sent_keys < 2 * KEYS as u64, "it went on where it was: {moved:?}");
-    assert_eq!(nodes[1].handle.status().view.installations, 1);
+    assert_eq!(nodes[1].handle.view().installations, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +200,7 @@ async fn watches_end_where_a_state_came_and_begin_anew_behind_it() {
         assert_eq!(change.json()["entries"][0]["key"], "after", "{change:?}");
     }
     // The watches of the sending node continue.
-    assert_eq!(giver.handle.status().view.installations, 0);
+    assert_eq!(giver.handle.view().installations, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

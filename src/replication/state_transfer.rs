@@ -92,7 +92,7 @@ impl TransferSender {
         if !handle.until(PUBLISHED, includes).await {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         }
-        let view = handle.status().view;
+        let view = handle.view();
         let keys = view.totals.keys;
         let ancestry = (*view.ancestry).clone();
         let head = Arc::new(StateHead { vector: snapshot.vector().clone(), ancestry, keys });

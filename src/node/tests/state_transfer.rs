@@ -85,7 +85,7 @@ async fn a_state_comes_in_chunks_and_shows_at_once() {
 
     assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"));
     assert_eq!(shown(&node, "a"), None, "not before all of it is here");
-    let progress = node.status().incoming.unwrap();
+    let progress = node.inspector().status().incoming.unwrap();
     assert_eq!((progress.peer, progress.keys, progress.bytes, progress.all_keys), (peer.node, 2, 100, 4));
     node.write(write("e", "meanwhile")).await.unwrap();
     assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"), "it came before");
@@ -96,10 +96,10 @@ async fn a_state_comes_in_chunks_and_shows_at_once() {
     let all = ["a", "b", "c", "d", "e"].map(|key| shown(&node, key).unwrap());
     assert_eq!(all, ["1", "2", "3", "4", "meanwhile"], "what came with the state came last");
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 2);
-    let view = node.status().view;
+    let view = node.view();
     assert!(view.ancestry.includes(&view.vector, &peer.vector()));
     assert_eq!((view.totals.keys, view.totals.conflicts, view.installations), (5, 1, 1));
-    assert_eq!(node.status().incoming, None);
+    assert_eq!(node.inspector().status().incoming, None);
     node.write(write("b", "settled")).await.unwrap();
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 1);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_state_that_is_not_known_begins_with_its_first_chunk_and_one_that_brin
     assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
     assert_eq!(give(&node, peer.chunk(None, 2)).await, ChunkOutcome::All);
     assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All, "all of it was here before");
-    assert_eq!(node.status().view.installations, 1);
+    assert_eq!(node.view().installations, 1);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -156,17 +156,17 @@ async fn what_is_written_while_a_state_is_installed_waits_and_is_kept() {
         tokio::spawn(async move { node.write(write("a", value)).await })
     };
     let before = writing("before");
-    wait_until(|| node.status().waiting_requests == 1).await;
+    wait_until(|| node.inspector().status().waiting_requests == 1).await;
     let installing = tokio::spawn({
         let (node, chunk) = (node.clone(), peer.chunk(Some("a"), 5));
         async move { give(&node, chunk).await }
     });
     // The whole state was received, and its installation waits for the commit. A new write waits for the installation, or just
     // precedes it.
-    wait_until(|| node.status().incoming.is_some_and(|progress| progress.keys == 2)).await;
+    wait_until(|| node.inspector().status().incoming.is_some_and(|progress| progress.keys == 2)).await;
     let other = Peer::of(2, 8, &[("c", "3")]).await;
     let after = writing("after");
-    wait_until(|| node.status().waiting_requests == 2).await;
+    wait_until(|| node.inspector().status().waiting_requests == 2).await;
     assert!(node.is_receiving_state(), "nothing of it shows yet");
     drop(held);
     before.await.unwrap().unwrap();
@@ -195,7 +195,7 @@ async fn a_state_all_of_which_came_in_another_way_is_dropped() {
     wait_until(|| !node.is_receiving_state()).await;
     assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
     assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All);
-    assert_eq!(node.status().view.installations, 0);
+    assert_eq!(node.view().installations, 0);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -210,7 +210,7 @@ async fn a_state_that_could_not_be_begun_is_not_on_its_way() {
     let again = Peer { transfer: 9, ..peer };
     node.receive_chunk(again.chunk(None, 1), 100).await.unwrap_err();
     assert!(!node.is_receiving_state());
-    assert_eq!(node.status().moved.received_keys, 1, "only of chunks that were taken");
+    assert_eq!(node.inspector().status().moved.received_keys, 1, "only of chunks that were taken");
     storage.fail.store(false, Ordering::SeqCst);
     assert_eq!(give(&node, again.chunk(None, 2)).await, ChunkOutcome::All);
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::lock;
 use crate::causality::{NodeId, WallMs};
+use crate::node::lock;
 
 /// The progress of one state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct TransferTotals {
 
 /// The state transfers to and from this node.
 #[derive(Debug)]
-pub(super) struct Transfers {
+pub(crate) struct Transfers {
     /// To each peer, in the configured order.
     sending: Mutex<Vec<Option<TransferProgress>>>,
     incoming: Mutex<Option<TransferProgress>>,
@@ -68,7 +68,7 @@ impl TransferCounter {
 }
 
 impl Transfers {
-    pub(super) fn new(peers: usize) -> Self {
+    pub(crate) fn new(peers: usize) -> Self {
         Self {
             sending: Mutex::new(vec![None; peers]),
             incoming: Mutex::default(),
@@ -78,31 +78,31 @@ impl Transfers {
         }
     }
 
-    pub(super) fn set_sending(&self, place: usize, progress: Option<TransferProgress>) {
+    pub(crate) fn set_sending(&self, place: usize, progress: Option<TransferProgress>) {
         if let Some(slot) = lock(&self.sending).get_mut(place) {
             *slot = progress;
         }
     }
 
-    pub(super) fn set_incoming(&self, progress: Option<TransferProgress>) {
+    pub(crate) fn set_incoming(&self, progress: Option<TransferProgress>) {
         let mut incoming = lock(&self.incoming);
         self.is_receiving_state.store(progress.is_some(), Ordering::Release);
         *incoming = progress;
     }
 
-    pub(super) fn is_receiving_state(&self) -> bool {
+    pub(crate) fn is_receiving_state(&self) -> bool {
         self.is_receiving_state.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_sent(&self, keys: u64, bytes: u64) {
+    pub(crate) fn note_sent(&self, keys: u64, bytes: u64) {
         self.sent.add(keys, bytes);
     }
 
-    pub(super) fn note_received(&self, keys: u64, bytes: u64) {
+    pub(crate) fn note_received(&self, keys: u64, bytes: u64) {
         self.received.add(keys, bytes);
     }
 
-    pub(super) fn totals(&self) -> TransferTotals {
+    pub(crate) fn totals(&self) -> TransferTotals {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         TransferTotals {
             sent_keys: read(&self.sent.keys),
@@ -112,11 +112,11 @@ impl Transfers {
         }
     }
 
-    pub(super) fn sending(&self) -> Vec<Option<TransferProgress>> {
+    pub(crate) fn sending(&self) -> Vec<Option<TransferProgress>> {
         lock(&self.sending).clone()
     }
 
-    pub(super) fn incoming(&self) -> Option<TransferProgress> {
+    pub(crate) fn incoming(&self) -> Option<TransferProgress> {
         *lock(&self.incoming)
     }
 }

@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
 use super::progress::{TransferProgress, Transfers};
-use super::{lock, wall_now};
 use crate::causality::{NodeId, VersionVector};
 use crate::format::state::{ChunkOutcome, StateHead, TransferChunk};
+use crate::node::{lock, wall_now};
 use crate::replica::{Key, View};
 use crate::storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
 
@@ -32,7 +32,7 @@ const FEW_OPS: u64 = 1_000;
 const MAX_ROUNDS: usize = 32;
 
 /// Receives one state transfer at a time.
-pub(super) struct TransferReceiver {
+pub(crate) struct TransferReceiver {
     /// Shows the progress from the first chunk until the state is installed or dropped.
     transfers: Arc<Transfers>,
     open: Mutex<Option<OpenTransfer>>,
@@ -55,20 +55,20 @@ struct OpenTransfer {
     progress: TransferProgress,
 }
 
-pub(super) enum ReceiveStep {
+pub(crate) enum ReceiveStep {
     /// Answer the sender with this.
     Answer(ChunkOutcome),
     /// The chunk was the last: the state can be installed.
-    Filled(Box<dyn StateBuilder>, TransferProgress),
+    Complete(Box<dyn StateBuilder>, TransferProgress),
 }
 
 impl TransferReceiver {
-    pub(super) fn new(transfers: Arc<Transfers>) -> Self {
+    pub(crate) fn new(transfers: Arc<Transfers>) -> Self {
         Self { transfers, open: Mutex::default(), is_installing: AtomicBool::new(false), unfit: Mutex::default() }
     }
 
     /// Takes a chunk. The replica has already accepted its sender.
-    pub(super) fn take(
+    pub(crate) fn take(
         &self,
         chunk: TransferChunk,
         bytes: u64,
@@ -102,7 +102,7 @@ impl TransferReceiver {
             Ok(true) => {
                 let OpenTransfer { builder, progress, .. } = open.take().expect("it was there a moment ago");
                 self.is_installing.store(true, Ordering::SeqCst);
-                Ok(ReceiveStep::Filled(builder, progress))
+                Ok(ReceiveStep::Complete(builder, progress))
             }
             Err(error) => {
                 self.close(&mut open);
@@ -112,7 +112,7 @@ impl TransferReceiver {
     }
 
     /// Ends the installation, whether it succeeded or not.
-    pub(super) fn installed(&self) {
+    pub(crate) fn installed(&self) {
         self.transfers.set_incoming(None);
         self.is_installing.store(false, Ordering::SeqCst);
     }
@@ -170,7 +170,7 @@ impl TransferReceiver {
         let begun = storage.begin_state(peer, basis).inspect_err(|_| self.transfers.set_incoming(None));
         let builder = match begun {
             Err(StorageError::Unfit(why)) => {
-                self.say_unfit(sender, &why);
+                self.log_unfit(sender, &why);
                 // Another peer may have what this one lacks, or this one may get it later.
                 return Ok(Some(ChunkOutcome::Busy { with: own }));
             }
@@ -191,14 +191,14 @@ impl TransferReceiver {
     }
 
     /// Logs, once for each peer, that its state can't replace this node's damaged keys.
-    fn say_unfit(&self, peer: NodeId, why: &str) {
+    fn log_unfit(&self, peer: NodeId, why: &str) {
         if lock(&self.unfit).insert(peer) {
             tracing::warn!(%peer, "the state of node{peer} can't take the place of damaged keys, so another's is waited for: {why}");
         }
     }
 
     /// Drops the transfer and its files if it stalled, or if this node got everything in another way.
-    pub(super) fn end_if_over(&self, view: &View) {
+    pub(crate) fn end_if_over(&self, view: &View) {
         let Some(mut open) = self.try_open() else { return };
         let Some(incoming) = &*open else { return };
         let (peer, keys) = (incoming.progress.peer, incoming.progress.keys);

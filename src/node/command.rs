@@ -1,0 +1,55 @@
+//! The messages that the owner thread receives.
+
+use std::time::Instant;
+
+use tokio::sync::oneshot;
+
+use super::admission::Permit;
+use super::draining::OpenWrite;
+use super::replies::{ReplyBatches, ReplySender};
+use super::state_transfer::TransferProgress;
+use crate::causality::VersionVector;
+use crate::replica::{AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, Write, WriteError};
+use crate::storage::{StateBuilder, StorageError};
+
+pub(super) enum Command {
+    Write(Write, AdmittedRequest<Result<AcceptedWrite, WriteError>>),
+    Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
+    /// An input that needs no reply. The owner passes it to the replica unchanged.
+    Input(Input),
+    /// All chunks of a state transfer have arrived.
+    Install {
+        builder: Box<dyn StateBuilder>,
+        progress: TransferProgress,
+        reply: oneshot::Sender<Result<(), StorageError>>,
+    },
+    /// The committer has finished its work and is idle.
+    Done(WorkOutcome),
+    Stop,
+}
+
+/// The result of one piece of the committer's work.
+pub(super) enum WorkOutcome {
+    /// The log position up to which ops are durable.
+    Commit(Result<u64, StorageError>),
+    /// The new floor of the log.
+    Trim(Result<VersionVector, StorageError>),
+    Install(Result<Box<InstalledState>, StorageError>),
+}
+
+/// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the
+/// requester has gone, because it uses memory until then.
+pub(super) struct AdmittedRequest<T> {
+    pub(super) reply: ReplySender<T>,
+    pub(super) permit: Permit,
+    /// `None` for a push.
+    pub(super) under_way: Option<OpenWrite>,
+}
+
+impl<T: Send + 'static> AdmittedRequest<T> {
+    pub(super) fn answer(self, outcome: T, batches: &mut ReplyBatches) {
+        self.permit.answered(Instant::now());
+        drop(self.under_way);
+        self.reply.give(outcome, batches);
+    }
+}

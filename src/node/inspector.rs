@@ -1,0 +1,226 @@
+//! [`Inspector`]: what status pages and metrics ask about a node. No read or write of a key depends on it.
+
+use std::sync::Arc;
+
+use super::handle::{ConfiguredMembers, NodeHandle};
+use super::state_transfer::{TransferProgress, TransferTotals};
+use crate::causality::{Dot, WallMs};
+use crate::format;
+use crate::format::report::{
+    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, WriteReceipt,
+};
+use crate::replica::{LinkId, LinkView, OpRange, View};
+use crate::storage::{BatchLimit, Damage, DiskSpace, LogSize, StorageError, StoredOp};
+
+/// A handle for reports, receipts, latencies and sizes. Cheap to clone.
+#[derive(Clone)]
+pub struct Inspector {
+    pub(super) node: NodeHandle,
+}
+
+impl NodeHandle {
+    pub fn inspector(&self) -> Inspector {
+        Inspector { node: self.clone() }
+    }
+}
+
+/// The state of a node at one instant.
+#[derive(Clone)]
+pub struct NodeStatus {
+    pub view: Arc<View>,
+    /// Writes and pushes waiting for the disk.
+    pub waiting_requests: usize,
+    /// Bytes of their keys and values.
+    pub waiting_bytes: usize,
+    /// How many writes may wait at the disk's present speed.
+    pub may_wait: usize,
+    /// Requests refused because too many were waiting.
+    pub refused_requests: u64,
+    /// State transfers to peers, in the configured order.
+    pub sending: Vec<Option<TransferProgress>>,
+    /// The state transfer to this node.
+    pub incoming: Option<TransferProgress>,
+    /// Totals of all state transfers since the process started.
+    pub moved: TransferTotals,
+}
+
+impl From<TransferProgress> for TransferReport {
+    fn from(progress: TransferProgress) -> Self {
+        let left_ms = progress.left_ms(super::wall_now());
+        let TransferProgress { peer, began, keys, bytes, all_keys } = progress;
+        Self { peer: peer.0, began_ms: began.0, keys, bytes, all_keys, left_ms }
+    }
+}
+
+impl Inspector {
+    pub fn members(&self) -> &ConfiguredMembers {
+        self.node.members()
+    }
+
+    pub fn status(&self) -> NodeStatus {
+        let shared = &self.node.shared;
+        NodeStatus {
+            view: shared.view.borrow().clone(),
+            sending: shared.transfers.sending(),
+            incoming: shared.transfers.incoming(),
+            moved: shared.transfers.totals(),
+            waiting_requests: shared.writes.requests() + shared.pushes.requests(),
+            waiting_bytes: shared.writes.bytes() + shared.pushes.bytes(),
+            may_wait: shared.writes.may_wait(),
+            refused_requests: shared.writes.refused() + shared.pushes.refused(),
+        }
+    }
+
+    /// The encoded bytes of the ops of these ranges that are in the log.
+    pub fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
+        self.node.shared.storage.op_bytes(ranges)
+    }
+
+    pub fn log_size(&self) -> Result<LogSize, StorageError> {
+        self.node.shared.storage.log_size()
+    }
+
+    pub fn disk_bytes(&self) -> Result<u64, StorageError> {
+        self.node.shared.storage.disk_bytes()
+    }
+
+    pub fn damage(&self) -> Damage {
+        self.node.shared.storage.damage()
+    }
+
+    pub fn disk_space(&self) -> Result<DiskSpace, StorageError> {
+        self.node.shared.storage.disk_space()
+    }
+
+    /// The disk reserve in bytes; 0 if there is none.
+    pub fn min_free_bytes(&self) -> u64 {
+        self.node.shared.room.min_free()
+    }
+
+    /// This node's report on itself, and on the write `about`, if any. May read from the disk.
+    pub fn facts(&self, about: Option<Dot>) -> Result<NodeReport, StorageError> {
+        let status = self.status();
+        let view = &*status.view;
+        let Damage { keys, log, .. } = self.damage();
+        let links = (0..view.links.len()).map(|index| {
+            let state_transfer = status.sending.get(index).copied().flatten().map(TransferReport::from);
+            Ok(LinkReport { state_transfer, ..self.link_facts(view, index)? })
+        });
+        Ok(NodeReport {
+            node: self.node.members().own.0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            started_ms: self.node.shared.started.0,
+            keys: view.totals.keys,
+            siblings: view.totals.siblings,
+            conflicts: view.totals.conflicts,
+            disk_bytes: self.disk_bytes()?,
+            read_only: view.read_only,
+            waiting_requests: status.waiting_requests as u64,
+            waiting_ops: view.waiting_ops as u64,
+            position: view.position,
+            vector: view.vector.entries().collect(),
+            links: links.collect::<Result<_, StorageError>>()?,
+            receipt: about.map(|dot| self.receipt(view, dot)).transpose()?,
+            catching_up: status.incoming.map(TransferReport::from),
+            log_ops: Some(self.log_size()?.ops),
+            duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
+            members: Some(self.member_facts(view)),
+            damage: (keys || log).then_some(DamageReport { keys, log }),
+        })
+    }
+
+    fn member_facts(&self, view: &View) -> MembersReport {
+        let unknown = view.unknown_members.iter();
+        MembersReport {
+            removed: self.node.members().removed.iter().map(|node| node.0).collect(),
+            unknown: unknown.map(|(node, heard)| UnknownMember { node: node.0, heard_ms: heard.0 }).collect(),
+            draining: self.node.is_draining(),
+        }
+    }
+
+    /// What this node knows about the arrival of a write.
+    fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
+        let visible = self.logged(dot)?.and_then(|stored| self.node.shared.history.visible_at(stored.position));
+        let has = view.ancestry.covers(&view.vector, dot);
+        let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
+        // After a commit, the history has the write a moment before the view does.
+        Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })
+    }
+
+    /// The op with this dot, if the log has it.
+    pub fn logged(&self, dot: Dot) -> Result<Option<StoredOp>, StorageError> {
+        let range = OpRange { origin: dot.origin, first: dot.counter, last: dot.counter };
+        Ok(self.node.ops(&[range], BatchLimit { ops: 1, bytes: 1 })?.into_iter().next())
+    }
+
+    fn link_facts(&self, view: &View, index: usize) -> Result<LinkReport, StorageError> {
+        let link: &LinkView = &view.links[index];
+        let lacks = view.lacks(link);
+        let trouble = link.away_since.and_then(|_| self.node.trouble(LinkId(index)));
+        let why = trouble.or_else(|| not_understood(view, link, &lacks));
+        Ok(LinkReport {
+            to: link.node.map(|node| node.0),
+            address: self.node.members().addresses.get(index).cloned().unwrap_or_default(),
+            away_since_ms: link.away_since.map(|at| at.0),
+            why,
+            heard_ms: link.heard.map(|at| at.0),
+            up_to_date: link.vector.as_ref().map(|theirs| view.ancestry.includes(theirs, &view.vector)),
+            ops_to_ship: lacks.iter().map(OpRange::count).sum(),
+            bytes_to_ship: self.op_bytes(&lacks)?,
+            oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
+            latency: link.node.and_then(|node| self.node.shared.history.recent_latency(node, super::wall_now())),
+            state_transfer: None,
+        })
+    }
+
+    /// When the first op of these ranges was accepted, by the clock of the node that accepted it.
+    pub fn oldest(&self, ranges: &[OpRange]) -> Result<Option<WallMs>, StorageError> {
+        if ranges.is_empty() {
+            return Ok(None);
+        }
+        let Some(stored) = self.node.ops(ranges, BatchLimit { ops: 1, bytes: 1 })?.into_iter().next() else {
+            return Ok(None);
+        };
+        match format::op::decode(&stored.bytes) {
+            Ok(op) => Ok(Some(op.hlc.wall())),
+            Err(error) => Err(StorageError::damaged(format!("op {}", stored.dot), error)),
+        }
+    }
+
+    /// How long this node's own writes took to reach a peer, in steps of [`STEP_MS`](super::STEP_MS), each with its
+    /// start time. Steps without writes are left out.
+    pub fn latencies(&self, link: &LinkView) -> Vec<(WallMs, LatencyReport)> {
+        link.node.map_or_else(Vec::new, |node| self.node.shared.history.latencies(node, super::wall_now()))
+    }
+}
+
+/// Why a reachable peer can't get what it lacks: its version is too old.
+fn not_understood(view: &View, link: &LinkView, lacks: &[OpRange]) -> Option<String> {
+    let feature = view.not_understood(link, lacks)?;
+    let node = link.node?;
+    Some(format!("node {node} runs a version without {feature}, and needs it to get what it lacks: upgrade it"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Incarnation, NodeId, Origin, VersionVector};
+    use crate::replica::Protocol;
+
+    #[test]
+    fn a_peer_that_is_too_old_for_what_it_needs_is_named() {
+        let own = Origin::new(NodeId(0), Incarnation(7));
+        let (vector, floor) = ([own.dot(9)].into_iter().collect(), [own.dot(4)].into_iter().collect());
+        let link = |protocol| LinkView {
+            node: Some(NodeId(2)),
+            vector: Some(VersionVector::new()),
+            protocol: Some(protocol),
+            ..LinkView::default()
+        };
+        let links = vec![link(Protocol::UNSAID), link(Protocol::OWN)];
+        let view = View { vector, floor, links, ..View::default() };
+        let why = |index: usize| not_understood(&view, &view.links[index], &view.lacks(&view.links[index]));
+        let expected = "node 2 runs a version without state transfer, and needs it to get what it lacks: upgrade it";
+        assert_eq!((why(0).as_deref(), why(1)), (Some(expected), None));
+    }
+}

@@ -1,0 +1,119 @@
+//! Lets a request wait for the node's view: for a causal context, for acknowledgements, or for the next op.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch::error::RecvError;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::handle::NodeHandle;
+use crate::causality::{Dot, NodeId, VersionVector};
+use crate::replica::View;
+
+/// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
+/// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
+const MAX_EAGER_CHECKS: u32 = 64;
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// This node did not reach a causal context in time.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("this node lacks ops that the context includes")]
+pub struct NotReached {
+    /// What the node lacks, in one entry per origin.
+    pub lacking: Vec<OriginGap>,
+}
+
+/// The ops of one origin that a node lacks.
+#[derive(Debug, Clone)]
+pub struct OriginGap {
+    /// The last op that the context includes.
+    pub wanted: Dot,
+    /// The counter up to which this node has the origin's ops.
+    pub have: u64,
+    /// Whether another member may still supply the op: it is known to have the op, or it has not been heard of.
+    /// `false`: every member was heard and none has it, because the node that wrote it restarted without it.
+    pub obtainable: bool,
+}
+
+impl NodeHandle {
+    /// Whether the owner thread has ended: nothing changes any more.
+    pub fn has_ended(&self) -> bool {
+        self.shared.view.has_changed().is_err()
+    }
+
+    /// Waits until an op behind this position of the log is visible; `None` if the node has ended.
+    pub async fn advanced(&self, position: u64) -> Option<Arc<View>> {
+        let mut view = self.shared.view.clone();
+        let advanced = view.wait_for(|view| view.position > position).await;
+        advanced.ok().map(|view| view.clone())
+    }
+
+    /// Waits until this node includes all of `vector`.
+    pub async fn reached(&self, vector: &VersionVector, wait: Duration) -> Result<(), NotReached> {
+        let includes = |view: &View| view.ancestry.includes(&view.vector, vector);
+        let asked = self.view();
+        if self.until(wait, includes).await {
+            return Ok(());
+        }
+        let view = self.view();
+        let lacking = vector.entries().filter(|wanted| !view.ancestry.covers(&view.vector, *wanted));
+        Err(NotReached {
+            lacking: lacking
+                .map(|wanted| OriginGap {
+                    wanted,
+                    have: view.ancestry.covered_up_to(&view.vector, wanted.origin),
+                    obtainable: obtainable(&asked, &view, wanted),
+                })
+                .collect(),
+        })
+    }
+
+    /// Waits until `count` nodes have the op on disk. Returns all nodes that have it when the wait ends.
+    pub async fn durable_on(&self, dot: Dot, count: usize, wait: Duration) -> BTreeSet<NodeId> {
+        let own = self.shared.members.own;
+        self.until(wait, |view| holders(view, own, dot).len() >= count).await;
+        holders(&self.shared.view.borrow(), own, dot)
+    }
+
+    /// Waits for a condition on the view. Returns whether it came true in time.
+    pub async fn until(&self, wait: Duration, condition: impl Fn(&View) -> bool) -> bool {
+        let deadline = Instant::now() + wait;
+        let mut view = self.shared.view.clone();
+        let reached = async {
+            let mut checks = 0;
+            while !condition(&view.borrow_and_update()) {
+                checks += 1;
+                if checks > MAX_EAGER_CHECKS {
+                    sleep(CHECK_INTERVAL).await;
+                }
+                view.changed().await?;
+            }
+            Ok::<(), RecvError>(())
+        };
+        matches!(timeout_at(deadline, reached).await, Ok(Ok(())))
+    }
+}
+
+fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
+    let has = |vector: &VersionVector| view.ancestry.covers(vector, dot);
+    let peers = view.links.iter().filter(|link| link.vector.as_ref().is_some_and(has)).filter_map(|link| link.node);
+    peers.chain(has(&view.vector).then_some(own)).collect()
+}
+
+/// Whether some member may still supply the op. A peer is known to lack it only if it was heard after the request
+/// began, when the view was `asked`: older knowledge may be older than the op. A peer with an incarnation that this
+/// node lacks may have the op by implication.
+fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
+    asked.links.iter().zip(&view.links).any(|(before, link)| match &link.vector {
+        Some(vector) => {
+            let unheard = link.away_since.is_some() || link.heard == before.heard;
+            let mut lives = vector.entries_of(dot.origin.node);
+            unheard || lives.any(|last| !view.ancestry.covers(&view.vector, last)) || view.ancestry.covers(vector, dot)
+        }
+        None => true,
+    })
+}
+
+#[cfg(test)]
+mod tests;
