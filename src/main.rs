@@ -284,7 +284,7 @@ fn serve(
     let requests = http::HttpMetrics::register(registry);
     let metrics = requests.clone();
     let options = HttpOptions { sampler, tls: over_tls, stopping, metrics, clients: admitted, ..http_options(config) };
-    let clients = http::app(running.handle.clone(), options).merge(console::router());
+    let clients = http::router(running.handle.clone(), options).merge(console::router());
     let peers = replication::router(running.handle.clone(), endpoint);
     let mut limits = request_limits(running.handle.clone(), requests);
     let max_connections = max_connections(config, 1 + usize::from(listeners.peers.is_some()));

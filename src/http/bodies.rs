@@ -2,10 +2,10 @@
 //!
 //! No body causes a panic, and none over the limits is accepted.
 
-use super::HttpLimits;
-use super::body::decode;
-use super::json;
-use super::problem::Problem;
+use crate::http::common::body::decode;
+use crate::http::common::json;
+use crate::http::common::options::HttpLimits;
+use crate::http::common::problem::Problem;
 use crate::replica::{Key, Value};
 
 /// Why a body is refused, for people.

@@ -4,7 +4,9 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use proptest::prelude::*;
 
-use super::view::{ValueBudget, time};
+use super::common::view::{ValueBudget, time};
+use super::common::{headers, json, query};
+use super::data::session;
 use super::*;
 use crate::causality::WallMs;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use causeway::causality::{Dot, NodeId, VersionVector};
 use causeway::format;
 use causeway::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
-use causeway::http::{HttpOptions, app};
+use causeway::http::{HttpOptions, router};
 use causeway::listen::{ListenOptions, ListenerEnd, serve};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
 use causeway::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
@@ -92,7 +92,7 @@ impl Node {
                 pending().await
             }
         };
-        let serving = tokio::spawn(serve(listener, app(handle.clone(), http), setup.listen, stopped));
+        let serving = tokio::spawn(serve(listener, router(handle.clone(), http), setup.listen, stopped));
         let serving = Some((stop, serving));
         Self { address, handle, client: client(&[]).build().unwrap(), running: Some(running), serving, directory: None }
     }

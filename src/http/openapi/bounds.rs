@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::http::HttpLimits;
+use crate::http::common::options::HttpLimits;
 
 /// Returns these schemas by name.
 pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value> {

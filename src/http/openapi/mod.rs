@@ -10,29 +10,30 @@
 
 mod bounds;
 mod generators;
-mod params;
-pub(super) mod refusals;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
+use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use self::generators::TextFirst;
-use super::problem::Problem;
-use super::view::NO_STORE;
-use super::{
-    HttpOptions, SharedApp, backup, cluster, conflicts, draining, fingerprint, headers, keys, latency, many, metrics,
-    pending, query, read, set, status, watch, writes,
-};
-pub(super) use params::{
-    Acks, BucketParam, Cursors, DotInPath, IdempotencyKey, IfNoneMatch, PageOfKeys, PeerParam, SessionHeaders,
-};
+use crate::http::admin::{backup, fingerprint, health, scrape};
+use crate::http::cluster::{draining, latency, overview, pending, status, writes};
+use crate::http::common::options::HttpOptions;
+use crate::http::common::params::IfNoneMatch;
+use crate::http::common::problem::Problem;
+use crate::http::common::view::NO_STORE;
+use crate::http::common::{headers, query, refusals, routes};
+use crate::http::data::{conflicts, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
@@ -55,7 +56,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
     ),
     paths(
         read::read,
-        many::read_many,
+        read_many::read_many,
         set::set,
         keys::keys,
         watch::watch,
@@ -65,28 +66,32 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         writes::receipt,
         pending::pending,
         latency::latency,
-        cluster::cluster,
-        cluster::events,
-        metrics::metrics,
+        overview::cluster,
+        overview::events,
+        scrape::metrics,
         status::status,
         draining::shown,
         draining::set,
-        status::live,
-        status::ready,
+        health::live,
+        health::ready,
         document,
     ),
 )]
 struct Api;
 
+pub(super) fn router(options: &HttpOptions, members: usize) -> Router {
+    Router::new().route(routes::OPENAPI, get(document)).with_state(Arc::new(Document::new(options, members)))
+}
+
 /// The document of a node, as it is sent.
-pub(super) struct Document {
+struct Document {
     bytes: Bytes,
     etag: HeaderValue,
 }
 
 impl Document {
     /// Makes the document of a node with these limits, in a cluster of `members` nodes.
-    pub(super) fn new(options: &HttpOptions, members: usize) -> Self {
+    fn new(options: &HttpOptions, members: usize) -> Self {
         let document = whole(bounds::schemas(&options.limits, members));
         let bytes = serde_json::to_vec(&TextFirst(&document)).expect("a document has text as keys");
         let bytes = Bytes::from(bytes);
@@ -176,9 +181,9 @@ refusals::refusals!(DocumentRefusals: query::NONE_KNOWN);
         DocumentRefusals,
     ),
 )]
-pub(super) async fn document(State(app): SharedApp, request: Request) -> Result<Response, Problem> {
+async fn document(State(document): State<Arc<Document>>, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let Document { bytes, etag } = &app.document;
+    let Document { bytes, etag } = &*document;
     let (status, body) = if headers::unchanged(request.headers(), etag) {
         (StatusCode::NOT_MODIFIED, Bytes::new())
     } else {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::http::problem::Kind;
-use crate::http::routes::PATHS;
+use crate::http::common::problem::Kind;
+use crate::http::common::routes::PATHS;
 
 fn document() -> Value {
     let document = Document::new(&HttpOptions::default(), 3);

@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use causeway::http::{HttpOptions, Resolve, app};
+use causeway::http::{HttpOptions, Resolve, router};
 use causeway::listen::{ListenOptions, serve};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -53,7 +53,7 @@ async fn a_node_shows_the_newest_where_it_is_told_to() {
     for node in &cluster.nodes {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/read", listener.local_addr().unwrap());
-        let router = app(node.handle.clone(), HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() });
+        let router = router(node.handle.clone(), HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() });
         tokio::spawn(serve(listener, router, ListenOptions::default(), pending()));
         let one = reqwest::get(format!("{url}?key=key")).await.unwrap().text().await.unwrap();
         let many = reqwest::Client::new().post(&url).header("content-type", "application/json");

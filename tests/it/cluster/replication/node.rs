@@ -93,7 +93,7 @@ impl Setup {
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
         let endpoint = EndpointOptions { keys, boot, metrics: replication::GuardMetrics::default() };
-        let router = http::app(handle.clone(), options).merge(replication::router(handle.clone(), endpoint));
+        let router = http::router(handle.clone(), options).merge(replication::router(handle.clone(), endpoint));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };

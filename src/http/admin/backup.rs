@@ -1,0 +1,186 @@
+//! `GET /backup`: this node's whole state as of one instant, to be kept elsewhere.
+//!
+//! A blocking thread reads the state in parts, no faster than the client takes them. So memory is bounded, and no other
+//! request waits. An interrupted backup lacks its end, and the client gets an error. `format::backup` decides how a
+//! backup looks.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderValue, Method};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tracing::Instrument;
+
+use super::{AdminState, SharedAdminState};
+use crate::format::backup::{self, BackupHead, BackupWriter};
+use crate::format::state::StateHead;
+use crate::http::common::access::KeyAccess;
+use crate::http::common::blocking::blocking;
+use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::refusals::refusals;
+use crate::http::common::view::NO_STORE;
+use crate::http::common::{query, sse};
+use crate::node::{NodeHandle, wall_now};
+use crate::replica::View;
+use crate::storage::{BatchLimit, Snapshot};
+
+/// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
+pub(super) const MAX_BACKUPS: usize = 2;
+
+/// How long the newest commit may take to be published.
+const PUBLISHED: Duration = Duration::from_secs(2);
+
+/// The size of one part.
+const PART: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
+
+refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
+
+/// Get the whole state as of one instant
+///
+/// The answer is the file that `causeway backup` writes. `causeway restore` makes a data directory from it. An
+/// interrupted backup lacks its end.
+#[utoipa::path(
+    get, path = "/backup", operation_id = "backup", tag = "data",
+    responses(
+        (
+            status = 200, description = "A backup, as docs/formats.md has it",
+            body = ref("#/components/schemas/Backup"), content_type = "application/vnd.causeway.backup",
+        ),
+        Refusals,
+    ),
+)]
+pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
+    let [] = query::params(request.uri().query(), [])?;
+    if request.method() == Method::HEAD {
+        return Ok(answer(Body::from_stream(stream::empty::<io::Result<Bytes>>())));
+    }
+    let permit = state.backups.clone().try_acquire_owned().map_err(|_| {
+        let detail = format!("{MAX_BACKUPS} backups are being made already");
+        Problem::new(Kind::Overloaded, detail).with("limit", MAX_BACKUPS)
+    })?;
+    let (snapshot, head) = instant(&state.node).await?;
+    let access = KeyAccess::of(request.extensions());
+    let (parts, from) = mpsc::channel(1);
+    let sending = async move {
+        let stopping = state.options.stopping.clone();
+        let why = tokio::select! {
+            biased;
+            () = sse::stopped(stopping) => Err(BackupFailure::Stopping),
+            () = parts.closed() => Err(BackupFailure::Gone),
+            outcome = send(&state, &access, snapshot, &head, &parts) => outcome,
+        };
+        match why {
+            Err(BackupFailure::TooSlow) => {
+                tracing::warn!("a backup was cut off: its client took nothing for {:?}", state.options.backup_patience);
+            }
+            Err(BackupFailure::TokenWithdrawn) => {
+                tracing::warn!("a backup was cut off: its token is not good for it any more")
+            }
+            _ => {}
+        }
+        drop(permit);
+    };
+    // The request's span lasts until the backup ends.
+    tokio::spawn(sending.in_current_span());
+    Ok(answer(body(from)))
+}
+
+/// Returns a snapshot of the current state, and the head of its backup.
+async fn instant(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
+    let snapshot = node.snapshot()?;
+    // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
+    let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
+    if !node.until(PUBLISHED, includes).await {
+        return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
+    }
+    let view = node.view();
+    let state =
+        StateHead { vector: snapshot.vector().clone(), ancestry: (*view.ancestry).clone(), keys: view.totals.keys };
+    let members = node.members();
+    let head = BackupHead { cluster: members.cluster.to_string(), node: members.own, taken: wall_now(), state };
+    Ok((snapshot, head))
+}
+
+/// Why a backup was interrupted.
+enum BackupFailure {
+    /// The client reads nothing any more.
+    TooSlow,
+    /// The client closed the connection.
+    Gone,
+    Stopping,
+    /// The client's token was withdrawn, or permits less.
+    TokenWithdrawn,
+    /// A record can't be read. The error was logged.
+    Failed,
+}
+
+/// A part of the answer.
+struct BackupChunk {
+    bytes: Bytes,
+    is_last: bool,
+}
+
+async fn send(
+    state: &AdminState,
+    access: &KeyAccess,
+    snapshot: Arc<dyn Snapshot>,
+    head: &BackupHead,
+    parts: &mpsc::Sender<BackupChunk>,
+) -> Result<(), BackupFailure> {
+    let send = async |bytes: Vec<u8>, is_last| {
+        if !access.stands(&state.options.clients) {
+            return Err(BackupFailure::TokenWithdrawn);
+        }
+        let sent = parts.send(BackupChunk { bytes: bytes.into(), is_last });
+        match timeout(state.options.backup_patience, sent).await {
+            Ok(sent) => sent.map_err(|_| BackupFailure::Gone),
+            Err(_) => Err(BackupFailure::TooSlow),
+        }
+    };
+    let (mut writer, first) = BackupWriter::begin(head);
+    send(first, false).await?;
+    let mut after: Option<String> = None;
+    loop {
+        let snapshot = snapshot.clone();
+        let read = blocking(move || {
+            let chunk = snapshot.chunk(after.as_deref(), PART)?;
+            let bytes = if chunk.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&chunk.keys) };
+            let bytes = bytes.map_err(|error| {
+                tracing::error!(%error, "a key is too large for a backup");
+                Problem::new(Kind::StorageUnreadable, error.to_string())
+            })?;
+            Ok((chunk.keys.last().map(|(key, _)| key.clone()), chunk.is_last, writer, bytes))
+        });
+        let (last, is_last, returned, bytes) = read.await.map_err(|_| BackupFailure::Failed)?;
+        (after, writer) = (last, returned);
+        if !bytes.is_empty() {
+            send(bytes, false).await?;
+        }
+        if is_last {
+            return send(writer.end(), true).await;
+        }
+    }
+}
+
+fn answer(body: Body) -> Response {
+    let kind = HeaderValue::from_static(backup::CONTENT_TYPE);
+    ([(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE)], body).into_response()
+}
+
+/// Returns a body of the parts. It ends with an error if the last part does not come.
+fn body(from: mpsc::Receiver<BackupChunk>) -> Body {
+    Body::from_stream(stream::unfold(Some(from), |from| async {
+        let mut from = from?;
+        Some(match from.recv().await {
+            Some(BackupChunk { bytes, is_last }) => (Ok(bytes), (!is_last).then_some(from)),
+            None => (Err(io::Error::other("the backup was cut off")), None),
+        })
+    }))
+}

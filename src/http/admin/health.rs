@@ -1,0 +1,65 @@
+//! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither depends on a peer.
+
+use axum::extract::State;
+use axum::http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
+
+use super::SharedAdminState;
+use crate::causality::MAX_INCARNATIONS;
+use crate::http::common::problem::{Kind, Problem};
+use crate::http::common::refusals::refusals;
+use crate::http::common::view::NO_STORE;
+use crate::node::Draining;
+
+/// The answer to a health check when all is well.
+type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);
+
+const HEALTHY: Healthy = ([(CACHE_CONTROL, NO_STORE)], "ok");
+
+refusals!(LiveRefusals: &[]);
+
+/// Check whether the process runs
+///
+/// The answer is `200` as long as the process can answer. A query is ignored.
+#[utoipa::path(
+    get, path = "/livez", operation_id = "livez", tag = "node",
+    responses(
+        (status = 200, description = "`ok`", body = String, content_type = "text/plain; charset=utf-8"),
+        LiveRefusals,
+    ),
+)]
+pub(super) async fn live() -> Healthy {
+    HEALTHY
+}
+
+refusals!(
+    ReadyRefusals: &[Kind::ReadOnly, Kind::TooManyIncarnations, Kind::Draining, Kind::InsufficientStorage]
+);
+
+/// Check whether the node accepts reads and writes
+///
+/// Fails after a failed commit, if the node's id was started too often, while it is being drained, or while the disk
+/// has too little room for writes. Does not depend on a peer. A query is ignored.
+#[utoipa::path(
+    get, path = "/readyz", operation_id = "readyz", tag = "node",
+    responses(
+        (status = 200, description = "`ok`", body = String, content_type = "text/plain; charset=utf-8"),
+        ReadyRefusals,
+    ),
+)]
+pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Problem> {
+    let view = state.node.view();
+    if view.read_only {
+        let detail = "a commit failed; this node still answers reads, and takes writes again after a restart";
+        return Err(Problem::new(Kind::ReadOnly, detail));
+    }
+    if view.out_of_incarnations {
+        let detail = "this node's id has had all the incarnations it may have; this node still answers reads, and a node \
+                      with another id must take its place";
+        return Err(Problem::new(Kind::TooManyIncarnations, detail).with("limit", MAX_INCARNATIONS));
+    }
+    if state.node.is_draining() {
+        return Err(Draining.into());
+    }
+    state.node.has_room()?;
+    Ok(HEALTHY)
+}

@@ -1,0 +1,47 @@
+//! The routes for operators' tools: health checks, metrics, backups and fingerprints.
+
+pub(super) mod backup;
+pub(super) mod fingerprint;
+pub(super) mod health;
+pub(super) mod scrape;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use tokio::sync::Semaphore;
+
+use super::common::answers::AnswerMemory;
+use super::common::options::HttpOptions;
+use super::common::routes;
+use crate::node::NodeHandle;
+
+struct AdminState {
+    node: NodeHandle,
+    options: Arc<HttpOptions>,
+    answers: Arc<AnswerMemory>,
+    /// Permits for fingerprints, which walk over the whole store.
+    walks: Arc<Semaphore>,
+    /// Permits for backups.
+    backups: Arc<Semaphore>,
+}
+
+type SharedAdminState = State<Arc<AdminState>>;
+
+pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
+    let state = AdminState {
+        walks: Arc::new(Semaphore::new(fingerprint::MAX_WALKS)),
+        backups: Arc::new(Semaphore::new(backup::MAX_BACKUPS)),
+        node,
+        options,
+        answers,
+    };
+    Router::new()
+        .route(routes::LIVEZ, get(health::live))
+        .route(routes::READYZ, get(health::ready))
+        .route(routes::METRICS, get(scrape::metrics))
+        .route(routes::BACKUP, get(backup::backup))
+        .route(routes::FINGERPRINT, get(fingerprint::fingerprint))
+        .with_state(Arc::new(state))
+}

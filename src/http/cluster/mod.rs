@@ -1,0 +1,58 @@
+//! The routes about nodes and the links between them: status, receipts, latencies and draining.
+
+pub(super) mod draining;
+pub(super) mod latency;
+pub(super) mod overview;
+pub(super) mod pending;
+pub(super) mod status;
+pub(super) mod writes;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use tokio::sync::Semaphore;
+
+use super::common::answers::AnswerMemory;
+use super::common::body::BodyMemory;
+use super::common::options::HttpOptions;
+use super::common::routes;
+use crate::node::{Inspector, NodeHandle};
+
+struct ClusterState {
+    node: NodeHandle,
+    options: Arc<HttpOptions>,
+    bodies: Arc<BodyMemory>,
+    answers: Arc<AnswerMemory>,
+    inspector: Inspector,
+    /// Permits for streams of cluster events.
+    watchers: Arc<Semaphore>,
+}
+
+type SharedClusterState = State<Arc<ClusterState>>;
+
+pub(super) fn router(
+    node: NodeHandle,
+    options: Arc<HttpOptions>,
+    bodies: Arc<BodyMemory>,
+    answers: Arc<AnswerMemory>,
+) -> Router {
+    let state = ClusterState {
+        inspector: node.inspector(),
+        watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)),
+        node,
+        options,
+        bodies,
+        answers,
+    };
+    Router::new()
+        .route(routes::STATUS, get(status::status))
+        .route(routes::CLUSTER, get(overview::cluster))
+        .route(routes::CLUSTER_EVENTS, get(overview::events))
+        .route(routes::WRITES, get(writes::receipt))
+        .route(routes::PENDING, get(pending::pending))
+        .route(routes::LATENCY, get(latency::latency))
+        .route(routes::DRAINING, get(draining::shown).put(draining::set))
+        .with_state(Arc::new(state))
+}

@@ -1,0 +1,325 @@
+//! `GET /cluster`: all nodes and the links between them; `GET /cluster/events`: the same as a stream. This node asks
+//! the others for their node reports. For a node that does not answer, it shows the last report.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use serde::Serialize;
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
+use super::{ClusterState, SharedClusterState};
+use crate::causality::WallMs;
+use crate::format::report::{LatencyReport, LinkReport, NodeReport};
+use crate::http::common::blocking::blocking;
+use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::query;
+use crate::http::common::refusals::refusals;
+use crate::http::common::sse::{self, EventName, EventSender, StreamEnd};
+use crate::http::common::view::{self, time, vector};
+use crate::node::{PeerReport, wall_now};
+use crate::replica::View;
+
+/// How long this node waits for the reports of others.
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long the first event of a stream waits for them, because a person may be waiting for the page.
+const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+
+/// Concurrent streams of events.
+pub(super) const MAX_WATCHERS: usize = 64;
+
+/// The shortest and the longest pause between events. Only a link that fails or recovers is shown earlier.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The cluster as one node knows it.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Cluster)]
+struct ClusterView<'a> {
+    node: u32,
+    cluster: &'a str,
+    #[schema(format = DateTime)]
+    at: String,
+    /// The URL of a trace; `{trace_id}` stands for its id.
+    #[schema(required)]
+    traces_url: Option<&'a str>,
+    nodes: &'a [ClusterNodeView],
+}
+
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = NodeOfCluster)]
+struct ClusterNodeView {
+    /// The node's id; `null` until the node has told it.
+    #[schema(required)]
+    node: Option<u32>,
+    /// The address at which the answering node reaches it; `null` for itself.
+    #[schema(required)]
+    address: Option<String>,
+    #[serde(rename = "self")]
+    is_self: bool,
+    /// The age of `facts`.
+    #[schema(required)]
+    age_ms: Option<u64>,
+    #[schema(required)]
+    facts: Option<NodeReportView>,
+}
+
+/// The report of a node about itself.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = Facts)]
+struct NodeReportView {
+    version: String,
+    #[schema(format = DateTime)]
+    started: String,
+    keys: u64,
+    siblings: u64,
+    conflicts: u64,
+    disk_bytes: u64,
+    read_only: bool,
+    /// Duplicate node ids that the node knows of: ids that two running processes use.
+    twins: Vec<u32>,
+    waiting_requests: u64,
+    /// The number of received ops that can't be made visible yet.
+    delivery_buffer: u64,
+    log_ops: u64,
+    /// The state transfer to the node; `null` if there is none.
+    #[schema(required)]
+    catching_up: Option<TransferView>,
+    vector: BTreeMap<String, u64>,
+    /// Node ids that its configuration lists as removed; `null` for a node of an older version, which does not report
+    /// them.
+    #[schema(required)]
+    removed: Option<Vec<u32>>,
+    /// Nodes that sent it writes and are not in its list.
+    #[schema(required)]
+    unknown_members: Option<Vec<UnknownMemberView>>,
+    /// Whether the node is being drained: it refuses writes, and is to be stopped for good.
+    #[schema(required)]
+    draining: Option<bool>,
+    /// Damaged data that the node knows of; `null` if none, or for a node of an older version, which does not report
+    /// it.
+    #[schema(required)]
+    damage: Option<DamageView>,
+    /// The links to the other nodes in its list.
+    links: Vec<LinkReportView>,
+}
+
+/// The link from a node to one of its peers.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = Link)]
+struct LinkReportView {
+    #[schema(required)]
+    to: Option<u32>,
+    #[serde(flatten)]
+    way: ReachabilityView,
+    #[schema(required)]
+    latency_ms: Option<LatencyView>,
+}
+
+/// The time from the acceptance of writes to their acknowledgement, in milliseconds.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = Latency)]
+pub(super) struct LatencyView {
+    ops: u64,
+    p50: f64,
+    p99: f64,
+    max: f64,
+}
+
+impl From<LatencyReport> for LatencyView {
+    fn from(latency: LatencyReport) -> Self {
+        let ms = |us: u64| us as f64 / 1e3;
+        let LatencyReport { ops, p50_us, p99_us, max_us } = latency;
+        Self { ops, p50: ms(p50_us), p99: ms(p99_us), max: ms(max_us) }
+    }
+}
+
+impl From<&NodeReport> for NodeReportView {
+    fn from(facts: &NodeReport) -> Self {
+        let members = facts.members.as_ref();
+        Self {
+            version: facts.version.clone(),
+            started: time(WallMs(facts.started_ms)),
+            keys: facts.keys,
+            siblings: facts.siblings,
+            conflicts: facts.conflicts,
+            disk_bytes: facts.disk_bytes,
+            read_only: facts.read_only,
+            twins: facts.duplicate_ids.clone(),
+            waiting_requests: facts.waiting_requests,
+            delivery_buffer: facts.waiting_ops,
+            log_ops: facts.log_ops.unwrap_or(facts.position),
+            catching_up: facts.catching_up.map(TransferView::from),
+            vector: vector(facts.vector.iter().copied()),
+            removed: members.map(|members| members.removed.clone()),
+            unknown_members: members.map(|members| members.unknown.iter().map(UnknownMemberView::from).collect()),
+            draining: members.map(|members| members.draining),
+            damage: facts.damage.map(DamageView::from),
+            links: facts.links.iter().map(LinkReportView::from).collect(),
+        }
+    }
+}
+
+impl From<&LinkReport> for LinkReportView {
+    fn from(link: &LinkReport) -> Self {
+        Self { to: link.to, way: link.into(), latency_ms: link.latency.map(LatencyView::from) }
+    }
+}
+
+refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
+
+/// Show all nodes and the links between them
+///
+/// The node asks the others for up to a second. For those that don't answer, it shows their last report.
+#[utoipa::path(
+    get, path = "/cluster", operation_id = "cluster", tag = "cluster",
+    responses((status = 200, description = "The cluster", body = ClusterView), Refusals),
+)]
+pub(super) async fn cluster(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
+    let [] = query::params(request.uri().query(), [])?;
+    let reports = state.inspector.ask(None, PATIENCE).await;
+    let nodes = nodes(&state, reports).await?;
+    Ok(view::json(&whole(&state, &nodes)))
+}
+
+fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterView<'a> {
+    let members = state.node.members();
+    ClusterView {
+        node: members.own.0,
+        cluster: &members.cluster,
+        at: time(wall_now()),
+        traces_url: state.options.traces_url.as_deref(),
+        nodes,
+    }
+}
+
+/// Returns all nodes of the configured list by id. Those with an unknown id come last.
+async fn nodes(state: &Arc<ClusterState>, reports: Vec<Option<PeerReport>>) -> Result<Vec<ClusterNodeView>, Problem> {
+    let node = state.node.clone();
+    let own = blocking(move || Ok(node.inspector().recent_facts()?)).await?;
+    let ways = own.links.iter().zip(reports);
+    let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report)).collect();
+    let facts = Some(NodeReportView::from(&*own));
+    nodes.push(ClusterNodeView { node: Some(own.node), address: None, is_self: true, age_ms: Some(0), facts });
+    nodes.sort_by_key(|node| (node.node.is_none(), node.node));
+    Ok(nodes)
+}
+
+fn other(link: &LinkReport, report: Option<PeerReport>) -> ClusterNodeView {
+    // The last report from this address may be about another node.
+    let report = report.filter(|report| link.to.is_none_or(|node| node == report.facts.node));
+    ClusterNodeView {
+        node: link.to,
+        address: Some(link.address.clone()),
+        is_self: false,
+        age_ms: report.as_ref().map(|report| report.at.elapsed().as_millis() as u64),
+        facts: report.map(|report| NodeReportView::from(&*report.facts)),
+    }
+}
+
+/// Watch all nodes and the links between them
+///
+/// Sends server-sent events `cluster`, each with the answer of `GET /cluster`: at once, when something has changed, and
+/// every two seconds. The last event is `closed`.
+#[utoipa::path(
+    get, path = "/cluster/events", operation_id = "cluster_events", tag = "cluster",
+    responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
+)]
+pub(super) async fn events(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
+    let [] = query::params(request.uri().query(), [])?;
+    let place = state.watchers.clone().try_acquire_owned().map_err(|_| {
+        let detail = "as many as may are watching the cluster from this node already";
+        Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
+    })?;
+    let nodes = nodes(&state, state.inspector.ask(None, FIRST_PATIENCE).await).await?;
+    let first = event(&state, &nodes);
+    let watcher = ClusterWatcher { state: state.clone(), shown: nodes, at: Instant::now() };
+    Ok(sse::answer(&request, &state.options, &state.answers, first, place, |events| watcher.run(events)))
+}
+
+fn event(state: &ClusterState, nodes: &[ClusterNodeView]) -> Bytes {
+    sse::event(EventName::Cluster, None, &whole(state, nodes))
+}
+
+/// The state of one stream: the nodes that it showed last, and when.
+struct ClusterWatcher {
+    state: Arc<ClusterState>,
+    shown: Vec<ClusterNodeView>,
+    at: Instant,
+}
+
+impl ClusterWatcher {
+    async fn run(mut self, events: EventSender) -> StreamEnd {
+        loop {
+            if let Err(ended) = self.go_on(&events).await {
+                return ended;
+            }
+        }
+    }
+
+    async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
+        let nodes = self.changed().await?;
+        events.send(event(&self.state, &nodes)).await?;
+        (self.shown, self.at) = (nodes, Instant::now());
+        Ok(())
+    }
+
+    /// Waits until something besides ages has changed, or until the longest pause is over.
+    async fn changed(&self) -> Result<Vec<ClusterNodeView>, StreamEnd> {
+        loop {
+            let node = &self.state.node;
+            let before = away(&node.view());
+            // A link that fails or recovers is shown at once.
+            node.until(SHORTEST_PAUSE, |view| away(view) != before).await;
+            // If the node has ended, the call above does not wait.
+            if node.has_ended() {
+                return Err(StreamEnd::Stopping);
+            }
+            let asking = node.clone();
+            // Nodes that don't answer must not delay this event. New reports are in the next one.
+            tokio::spawn(async move { asking.inspector().ask(None, PATIENCE).await });
+            // The error was logged already.
+            let nodes = nodes(&self.state, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
+            if self.at.elapsed() >= LONGEST_PAUSE || !same(&nodes, &self.shown) {
+                return Ok(nodes);
+            }
+        }
+    }
+}
+
+/// Returns for each peer whether it does not answer.
+fn away(view: &View) -> Vec<bool> {
+    view.links.iter().map(|link| link.away_since.is_some()).collect()
+}
+
+/// Returns whether two views are equal, apart from ages and times of contact.
+fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
+    let same_link = |(left, right): (&LinkReportView, &LinkReportView)| {
+        let (ours, theirs) = (&left.way, &right.way);
+        (left.to, &ours.away_since, ours.ops_to_ship, ours.up_to_date)
+            == (right.to, &theirs.away_since, theirs.ops_to_ship, theirs.up_to_date)
+    };
+    let same_facts = |left: &NodeReportView, right: &NodeReportView| {
+        (&left.vector, left.read_only, left.delivery_buffer, left.draining)
+            == (&right.vector, right.read_only, right.delivery_buffer, right.draining)
+            && left.twins == right.twins
+            && left.damage == right.damage
+            && left.links.len() == right.links.len()
+            && left.links.iter().zip(&right.links).all(same_link)
+    };
+    let same_node = |(left, right): (&ClusterNodeView, &ClusterNodeView)| {
+        left.node == right.node
+            && match (&left.facts, &right.facts) {
+                (Some(left), Some(right)) => same_facts(left, right),
+                (None, None) => true,
+                _ => false,
+            }
+    };
+    left.len() == right.len() && left.iter().zip(right).all(same_node)
+}

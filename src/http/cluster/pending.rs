@@ -1,0 +1,99 @@
+//! `GET /pending?peer=N`: the ops in this node's log that a peer lacks, and their keys. Only these keys can get
+//! siblings on the peer when the ops arrive there.
+
+use std::collections::BTreeMap;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{ClusterState, SharedClusterState};
+use crate::causality::{Dot, NodeId};
+use crate::format;
+use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::query::{bad_value, missing};
+use crate::http::common::refusals::refusals;
+use crate::http::common::view::{self, time};
+use crate::http::common::{params, query};
+use crate::replica::{Key, OpRange};
+use crate::storage::BatchLimit;
+
+/// Only the first ops, up to this limit, are read.
+const LOOKED_AT: BatchLimit = BatchLimit { ops: 10_000, bytes: 8 << 20 };
+
+/// The answer names at most this many keys.
+const MAX_KEYS: usize = 1_000;
+
+/// The writes that a peer lacks.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Pending)]
+struct PendingView {
+    peer: u32,
+    ops: u64,
+    bytes: u64,
+    /// When the oldest of these writes was accepted.
+    #[schema(required, format = DateTime)]
+    oldest: Option<String>,
+    keys: Vec<PendingKeyView>,
+    keys_left_out: usize,
+    ops_looked_at: usize,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = PendingKey)]
+struct PendingKeyView {
+    key: String,
+    /// The last of these writes that contains the key.
+    dot: String,
+}
+
+impl From<(Key, Dot)> for PendingKeyView {
+    fn from((key, dot): (Key, Dot)) -> Self {
+        Self { key: key.to_string(), dot: dot.to_string() }
+    }
+}
+
+refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::UnknownPeer]);
+
+/// Show the writes that a peer lacks
+///
+/// Compares this node's log with what the peer last reported. Only the keys in the answer can get siblings there.
+#[utoipa::path(
+    get, path = "/pending", operation_id = "pending", tag = "cluster",
+    params(params::PeerParam),
+    responses((status = 200, description = "What waits", body = PendingView), Refusals),
+)]
+pub(super) async fn pending(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
+    let [peer] = query::params(request.uri().query(), ["peer"])?;
+    let text = peer.ok_or_else(|| missing("peer", "the id of a peer"))?;
+    let peer = text.parse().map_err(|_| bad_value("peer", &text, "the id of a peer"))?;
+    state.answers.clone().make(0, move || Ok(view::json(&report(&state, NodeId(peer))?))).await
+}
+
+fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
+    let view = state.node.view();
+    let link = view.links.iter().find(|link| link.node == Some(peer)).ok_or_else(|| {
+        let detail = format!("this node knows no peer {}; GET /status lists those it has", peer.0);
+        Problem::new(Kind::UnknownPeer, detail).with("peer", peer.0)
+    })?;
+    let lacks = view.lacks(link);
+    let stored = state.node.ops(&lacks, LOOKED_AT)?;
+    let mut keys: BTreeMap<Key, Dot> = BTreeMap::new();
+    for op in &stored {
+        let decoded = format::op::decode(&op.bytes);
+        let decoded =
+            decoded.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {}: {error}", op.dot)))?;
+        keys.extend(decoded.entries.into_iter().map(|entry| (entry.key, op.dot)));
+    }
+    let keys_left_out = keys.len().saturating_sub(MAX_KEYS);
+    Ok(PendingView {
+        peer: peer.0,
+        ops: lacks.iter().map(OpRange::count).sum(),
+        bytes: state.inspector.op_bytes(&lacks)?,
+        oldest: state.inspector.oldest(&lacks)?.map(time),
+        keys: keys.into_iter().take(MAX_KEYS).map(PendingKeyView::from).collect(),
+        keys_left_out,
+        ops_looked_at: stored.len(),
+    })
+}

@@ -1,0 +1,305 @@
+//! `GET /status`: this node's view of itself and its peers. The node asks no peer for it.
+
+use std::collections::BTreeMap;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::SharedClusterState;
+use super::draining::DrainView;
+use crate::causality::{Dot, WallMs};
+use crate::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
+use crate::http::common::blocking::blocking;
+use crate::http::common::problem::{self, Problem};
+use crate::http::common::query;
+use crate::http::common::refusals::refusals;
+use crate::http::common::view::{self, time, vector};
+use crate::node::NodeHandle;
+use crate::replica::{LinkId, Protocol, View};
+
+/// How many incarnations of each node `ancestry` shows.
+const SHOWN_INCARNATIONS: usize = 256;
+
+/// This node's view of itself and its peers.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Status)]
+struct StatusView {
+    node: u32,
+    cluster: String,
+    version: String,
+    /// The source revision that the node's program was built from; `null` if unknown.
+    #[schema(required)]
+    revision: Option<&'static str>,
+    protocol: ProtocolView,
+    /// The number of nodes in the configured list.
+    members: usize,
+    /// For each origin, the last of its ops that is visible on this node.
+    vector: BTreeMap<String, u64>,
+    /// For each node, the number of its incarnations: starts that were followed by a write.
+    incarnations: BTreeMap<String, usize>,
+    /// For each origin, the last ops of earlier incarnations of its node. A node that has the origin's first op also
+    /// has these. Shows the newest 256 incarnations of each node.
+    ancestry: BTreeMap<String, Vec<String>>,
+    keys: u64,
+    siblings: u64,
+    /// The number of keys with more than one sibling.
+    conflicts: u64,
+    disk_bytes: u64,
+    read_only: bool,
+    /// Damaged data on this node that is not repaired yet; `null` if none is known.
+    #[schema(required)]
+    damage: Option<DamageView>,
+    /// Duplicate node ids: ids of this node or of others that two running processes use.
+    twins: Vec<DuplicateIdView>,
+    /// The progress of draining this node; `null` if it is not being drained.
+    #[schema(required)]
+    draining: Option<DrainView>,
+    /// Node ids that the configuration lists as removed. This node refuses their writes.
+    removed: Vec<u32>,
+    /// Nodes that sent writes since this node started, but are not in the configured list; at most 16.
+    unknown_members: Vec<UnknownMemberView>,
+    /// Requests of clients and peers whose writes wait for the disk.
+    waiting_requests: u64,
+    delivery_buffer: DeliveryBufferView,
+    received_ops: ReceivedOpsView,
+    /// The state transfer to this node; `null` if there is none.
+    #[schema(required)]
+    catching_up: Option<TransferView>,
+    peers: Vec<PeerView>,
+}
+
+/// Which records of this node are damaged.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = Damage)]
+pub(super) struct DamageView {
+    /// Whether records of keys are damaged. Reads of some keys then fail until a state transfer from a peer replaces
+    /// them.
+    keys: bool,
+    /// Whether the log of writes is damaged. The node then drops the log up to there within a few seconds.
+    log: bool,
+}
+
+impl From<DamageReport> for DamageView {
+    fn from(DamageReport { keys, log }: DamageReport) -> Self {
+        Self { keys, log }
+    }
+}
+
+/// The progress of a state transfer: one node sends another its whole state.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = StateTransfer)]
+pub(super) struct TransferView {
+    /// The other node.
+    peer: u32,
+    #[schema(format = DateTime)]
+    began: String,
+    /// The number of keys transferred so far; `bytes` is their size.
+    keys: u64,
+    bytes: u64,
+    /// The approximate number of all keys.
+    all_keys: u64,
+    /// The approximate time that the rest takes; `null` if unknown.
+    #[schema(required)]
+    left_seconds: Option<f64>,
+}
+
+impl From<TransferReport> for TransferView {
+    fn from(facts: TransferReport) -> Self {
+        let TransferReport { peer, began_ms, keys, bytes, all_keys, left_ms } = facts;
+        let left_seconds = left_ms.map(|ms| ms as f64 / 1e3);
+        Self { peer, began: time(WallMs(began_ms)), keys, bytes, all_keys, left_seconds }
+    }
+}
+
+/// A node of the same cluster that is not in the configured list.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = UnknownMember)]
+pub(super) struct UnknownMemberView {
+    node: u32,
+    /// When it last sent writes.
+    #[schema(format = DateTime)]
+    heard: String,
+}
+
+impl From<&UnknownMember> for UnknownMemberView {
+    fn from(unknown: &UnknownMember) -> Self {
+        Self { node: unknown.node, heard: time(WallMs(unknown.heard_ms)) }
+    }
+}
+
+/// Received ops that can't be made visible yet.
+#[derive(Serialize, ToSchema)]
+#[schema(as = DeliveryBuffer)]
+struct DeliveryBufferView {
+    ops: usize,
+    /// The missing ops that they wait for.
+    waits_for: Vec<String>,
+}
+
+/// A node id that two running processes use: a copied volume was started, or two nodes were given the same id.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Twin)]
+struct DuplicateIdView {
+    node: u32,
+    /// When this node noticed it.
+    #[schema(format = DateTime)]
+    since: String,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ReceivedOps)]
+struct ReceivedOpsView {
+    total: u64,
+    /// Ops that this node already had.
+    redundant: u64,
+    /// The number of requests in which they came.
+    pushes: u64,
+}
+
+/// A configured peer.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Peer)]
+struct PeerView {
+    /// The peer's id; `null` until the peer has told it.
+    #[schema(required)]
+    node: Option<u32>,
+    /// The version of the peer's program; `null` until the peer has told it.
+    #[schema(required)]
+    version: Option<String>,
+    /// `null` until this node has heard from the peer.
+    #[schema(required)]
+    protocol: Option<ProtocolView>,
+    #[serde(flatten)]
+    way: ReachabilityView,
+}
+
+/// The versions of the replication protocol that a node speaks, both ends included.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Protocol)]
+struct ProtocolView {
+    oldest: u32,
+    newest: u32,
+}
+
+impl From<Protocol> for ProtocolView {
+    fn from(Protocol { oldest, newest }: Protocol) -> Self {
+        Self { oldest, newest }
+    }
+}
+
+/// The state of the link to a peer.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = Way)]
+pub(super) struct ReachabilityView {
+    address: String,
+    /// Since when the peer does not answer; `null` while it does.
+    #[schema(required, format = DateTime)]
+    pub(super) away_since: Option<String>,
+    /// Why the peer does not answer or can't get the ops that it lacks, in a sentence; `null` if all is well.
+    #[schema(required)]
+    why: Option<String>,
+    /// When the peer last answered or sent something.
+    #[schema(required, format = DateTime)]
+    heard: Option<String>,
+    /// Whether the peer has all ops that are visible on this node; `null` until the peer has told it.
+    #[schema(required)]
+    pub(super) up_to_date: Option<bool>,
+    /// The number of ops in this node's log that the peer lacks.
+    pub(super) ops_to_ship: u64,
+    /// The bytes of these ops, as they are sent.
+    bytes_to_ship: u64,
+    /// When the oldest of these ops was accepted.
+    #[schema(required, format = DateTime)]
+    oldest_waiting: Option<String>,
+    /// The state transfer to the peer, which lacks ops that the log no longer contains; `null` if there is none.
+    #[schema(required)]
+    state_transfer: Option<TransferView>,
+}
+
+refusals!(StatusRefusals: query::NONE_KNOWN, problem::OF_STORE);
+
+/// Show this node's view of itself and its peers
+///
+/// The node asks no other node for this.
+#[utoipa::path(
+    get, path = "/status", operation_id = "status", tag = "node",
+    responses((status = 200, description = "The view", body = StatusView), StatusRefusals),
+)]
+pub(super) async fn status(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
+    let [] = query::params(request.uri().query(), [])?;
+    blocking(move || Ok(view::json(&report(&state.node, state.options.revision)?))).await
+}
+
+fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
+    let view: &View = &node.view();
+    let facts = node.inspector().facts(None)?;
+    let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
+    let members = facts.members.unwrap_or_default();
+    Ok(StatusView {
+        node: facts.node,
+        cluster: node.members().cluster.to_string(),
+        version: facts.version,
+        revision,
+        protocol: Protocol::OWN.into(),
+        members: node.members().count,
+        vector: vector(facts.vector),
+        incarnations: view.incarnations().into_iter().map(|(node, count)| (node.to_string(), count)).collect(),
+        ancestry: ancestry.into_iter().map(|(origin, parents)| (origin.to_string(), names(parents))).collect(),
+        keys: facts.keys,
+        siblings: facts.siblings,
+        conflicts: facts.conflicts,
+        disk_bytes: facts.disk_bytes,
+        read_only: facts.read_only,
+        damage: facts.damage.map(DamageView::from),
+        twins: view
+            .duplicate_ids
+            .iter()
+            .map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) })
+            .collect(),
+        draining: node.drain().map(DrainView::from),
+        removed: members.removed,
+        unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
+        waiting_requests: facts.waiting_requests,
+        delivery_buffer: DeliveryBufferView { ops: view.waiting_ops, waits_for: names(&view.waiting_for) },
+        received_ops: ReceivedOpsView {
+            total: view.received_ops,
+            redundant: view.redundant_ops,
+            pushes: view.received_pushes,
+        },
+        catching_up: facts.catching_up.map(TransferView::from),
+        peers: facts.links.iter().enumerate().map(|(index, link)| peer(node, view, index, link)).collect(),
+    })
+}
+
+pub(super) fn names<'a>(dots: impl IntoIterator<Item = &'a Dot>) -> Vec<String> {
+    dots.into_iter().map(Dot::to_string).collect()
+}
+
+fn peer(node: &NodeHandle, view: &View, index: usize, link: &LinkReport) -> PeerView {
+    let protocol = view.links.get(index).and_then(|link| link.protocol);
+    PeerView {
+        node: link.to,
+        version: node.inspector().version_of(LinkId(index)),
+        protocol: protocol.map(ProtocolView::from),
+        way: link.into(),
+    }
+}
+
+impl From<&LinkReport> for ReachabilityView {
+    fn from(link: &LinkReport) -> Self {
+        let time = |at: Option<u64>| at.map(|at| time(WallMs(at)));
+        Self {
+            address: link.address.clone(),
+            away_since: time(link.away_since_ms),
+            why: link.why.clone(),
+            heard: time(link.heard_ms),
+            up_to_date: link.up_to_date,
+            ops_to_ship: link.ops_to_ship,
+            bytes_to_ship: link.bytes_to_ship,
+            oldest_waiting: time(link.oldest_waiting_ms),
+            state_transfer: link.state_transfer.map(TransferView::from),
+        }
+    }
+}

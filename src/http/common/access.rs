@@ -1,0 +1,96 @@
+//! Checks the tokens of requests (docs/security.md).
+//!
+//! No part of a body is read before the token is known to permit the call. A call without a rule needs a token, too.
+//! Tokens are shown nowhere. This module does not know where they come from.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{Extensions, HeaderMap};
+
+use super::metrics::HttpMetrics;
+use super::problem::{Kind, Problem, shown};
+use super::routes::{self, RequiredScope};
+use crate::security::auth::{ClientAccess, Grant};
+
+/// The keys that the client of a request may read or write.
+#[derive(Clone)]
+pub(crate) struct KeyAccess(Option<(Arc<Grant>, HttpMetrics)>);
+
+impl KeyAccess {
+    /// Returns the access of an admitted request.
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        extensions.get().cloned().unwrap_or(Self(None))
+    }
+
+    /// Returns whether the token still permits what it did when the request was admitted.
+    pub(crate) fn stands(&self, clients: &ClientAccess) -> bool {
+        self.0.as_ref().is_none_or(|(grant, _)| clients.stands(grant))
+    }
+
+    /// Refuses a key that the token does not cover.
+    pub(crate) fn to_key(&self, key: &str) -> Result<(), Problem> {
+        self.check(key, "the key").map_err(|problem| problem.about(key))
+    }
+
+    /// Refuses a prefix unless the token covers all keys with it.
+    pub(crate) fn to_prefix(&self, prefix: &str) -> Result<(), Problem> {
+        self.check(prefix, "all keys with the prefix").map_err(|problem| problem.with("prefix", shown(prefix)))
+    }
+
+    fn check(&self, text: &str, what: &str) -> Result<(), Problem> {
+        match &self.0 {
+            Some((grant, metrics)) if !grant.is_for(text) => {
+                metrics.turned_away(Kind::NotAllowed);
+                let detail = format!("the token '{}' is not for {what} '{}'", grant.name(), shown(text));
+                Err(Problem::new(Kind::NotAllowed, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Admits or refuses a request by its head.
+pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -> Result<(), Problem> {
+    let Some(tokens) = clients.tokens() else { return Ok(()) };
+    let needs = routes::needs(request.method(), request.uri().path());
+    if matches!(needs, RequiredScope::Nothing) {
+        return Ok(());
+    }
+    let unknown = || Problem::new(Kind::NotAuthenticated, "the token is none that this node knows");
+    let grant = tokens.find(token(request.headers())?).ok_or_else(unknown)?;
+    let (scope, for_all) = match needs {
+        RequiredScope::Nothing | RequiredScope::Token => (None, false),
+        RequiredScope::ForSome(scope) => (Some(scope), false),
+        RequiredScope::ForAll(scope) => (Some(scope), true),
+    };
+    if let Some(scope) = scope.filter(|scope| !grant.has(*scope)) {
+        let detail = format!("the token '{}' has not the scope '{}'", grant.name(), scope.name());
+        return Err(Problem::new(Kind::NotAllowed, detail).with("scope", scope.name()));
+    }
+    if for_all && !grant.is_for_all() {
+        let detail = format!("the token '{}' is for some keys only, and this is about all", grant.name());
+        return Err(Problem::new(Kind::NotAllowed, detail));
+    }
+    request.extensions_mut().insert(KeyAccess(Some((grant, metrics.clone()))));
+    Ok(())
+}
+
+fn token(headers: &HeaderMap) -> Result<&str, Problem> {
+    let wanted = |why: &str| {
+        let detail = format!("{why}: this node wants 'Authorization: Bearer TOKEN'");
+        Problem::new(Kind::NotAuthenticated, detail)
+    };
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    let value = values.next().ok_or_else(|| wanted("there is no token"))?;
+    if values.next().is_some() {
+        return Err(wanted("Authorization is given more than once"));
+    }
+    let (scheme, token) = value.to_str().ok().and_then(|value| value.split_once(' ')).unwrap_or_default();
+    if scheme.eq_ignore_ascii_case("bearer") {
+        Ok(token.trim())
+    } else {
+        Err(wanted("Authorization is of another scheme"))
+    }
+}

@@ -1,0 +1,145 @@
+//! Bounds the memory of all large answers, and how many of them are made at once.
+//!
+//! An answer stays in memory until its client has taken it. The number of connections bounds the short ones, so they
+//! don't count. A request over a limit is refused within a bounded time. Requests for many keys never take all threads.
+//!
+//! Must not be used for answers that report a change: a refusal would hide it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::response::Response;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::blocking::blocking;
+use super::metrics::HttpMetrics;
+use super::problem::{Kind, Problem};
+
+/// Answers up to this size don't count.
+const SHORT_BYTES: usize = 64 << 10;
+
+/// How many answers about many keys are made at once.
+const MAKING: usize = 8;
+
+/// How many more may wait for their turn, and for how long.
+const WAITING: usize = 256;
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Counts the large answers of a node.
+pub(crate) struct AnswerMemory {
+    limit: usize,
+    bytes: Arc<AtomicUsize>,
+    making: Arc<Semaphore>,
+    /// Permits for requests that wait and for those that are being answered.
+    places: Arc<Semaphore>,
+    metrics: HttpMetrics,
+}
+
+impl AnswerMemory {
+    pub(crate) fn new(limit: usize, metrics: HttpMetrics) -> Self {
+        let places = Arc::new(Semaphore::new(MAKING + WAITING));
+        Self { limit, bytes: Arc::default(), making: Arc::new(Semaphore::new(MAKING)), places, metrics }
+    }
+
+    /// Counts the memory of a body until the body is dropped.
+    pub(crate) fn hold(&self, body: Bytes) -> Result<Bytes, Problem> {
+        self.try_hold(body).map_err(|_| self.full())
+    }
+
+    /// Counts the memory of a complete answer until the answer is dropped.
+    pub(crate) async fn hold_response(&self, response: Response) -> Result<Response, Problem> {
+        let (head, body) = response.into_parts();
+        // The body is complete, so this neither waits nor copies.
+        let body = to_bytes(body, usize::MAX).await;
+        let body =
+            body.map_err(|_| Problem::new(Kind::Internal, "the answer could not be made; nothing was changed"))?;
+        Ok(Response::from_parts(head, Body::from(self.hold(body)?)))
+    }
+
+    /// Makes an answer that may be large or slow, on a blocking thread. Its values take at most `bytes`.
+    pub(crate) async fn make(
+        self: Arc<Self>,
+        bytes: usize,
+        make: impl FnOnce() -> Result<Response, Problem> + Send + 'static,
+    ) -> Result<Response, Problem> {
+        let turn = self.turn(bytes).await?;
+        let response = blocking(move || {
+            let _turn = turn;
+            make()
+        });
+        self.hold_response(response.await?).await
+    }
+
+    /// Counts the memory of a piece of a stream. Waits up to `patience` for room.
+    pub(crate) async fn hold_in(&self, patience: Duration, mut piece: Bytes) -> Option<Bytes> {
+        const LOOK_EVERY: Duration = Duration::from_millis(20);
+        let deadline = Instant::now() + patience;
+        loop {
+            match self.try_hold(piece) {
+                Ok(held) => return Some(held),
+                Err(_) if Instant::now() >= deadline => return None,
+                Err(back) => piece = back,
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn try_hold(&self, body: Bytes) -> Result<Bytes, Bytes> {
+        let bytes = body.len();
+        if bytes <= SHORT_BYTES {
+            return Ok(body);
+        }
+        // If there is no other answer, one of any size fits.
+        let fits = |all: usize| Some(all + bytes).filter(|sum| all == 0 || *sum <= self.limit);
+        match self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
+            Ok(_) => Ok(Bytes::from_owner(CountedBody { body, all: self.bytes.clone() })),
+            Err(_) => Err(body),
+        }
+    }
+
+    /// Waits for permission to make an answer with up to `bytes` of values.
+    async fn turn(&self, bytes: usize) -> Result<[OwnedSemaphorePermit; 2], Problem> {
+        // The finished answer would be refused.
+        let all = self.bytes.load(Ordering::Relaxed);
+        if bytes > 0 && all > 0 && all + bytes > self.limit {
+            return Err(self.full());
+        }
+        let busy = || self.refusal(format!("{} requests for many keys are under way or wait", MAKING + WAITING));
+        let place = self.places.clone().try_acquire_owned().map_err(|_| busy())?;
+        match timeout(PATIENCE, self.making.clone().acquire_owned()).await {
+            Ok(Ok(turn)) => Ok([turn, place]),
+            _ => Err(busy()),
+        }
+    }
+
+    fn full(&self) -> Problem {
+        let detail = format!("clients have not yet taken as many bytes of answers as may be held: {}", self.limit);
+        self.refusal(detail).with("limit", self.limit).set_by("CAUSEWAY_MAX_ANSWERS_BYTES")
+    }
+
+    fn refusal(&self, detail: String) -> Problem {
+        self.metrics.answer_refused();
+        Problem::new(Kind::Overloaded, detail)
+    }
+}
+
+/// A body whose memory counts.
+struct CountedBody {
+    body: Bytes,
+    all: Arc<AtomicUsize>,
+}
+
+impl AsRef<[u8]> for CountedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl Drop for CountedBody {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.body.len(), Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,216 @@
+//! Reads the bodies of requests. The size of a body, its duration, and the memory of all bodies are bounded.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::http::Method;
+use axum::http::header::{CONTENT_LENGTH, HeaderMap};
+use futures_util::StreamExt;
+use tokio::time::{Instant, timeout};
+
+use super::headers;
+use super::options::{HttpLimits, HttpOptions};
+use super::problem::{Kind, Problem};
+use crate::text;
+
+/// Memory that a parsed key, or key and value, takes besides its bytes.
+const PART_BYTES: usize = 96;
+
+/// Bodies up to this size need no admission before they are read: most of such a body arrives with the head.
+const SHORT_BYTES: usize = 32 << 10;
+
+/// While bodies use more than half of their memory, at least `SLOW_BYTES` of each must arrive every `SLOW`.
+const SLOW: Duration = Duration::from_secs(2);
+const SLOW_BYTES: usize = 64 << 10;
+
+impl HttpLimits {
+    /// Returns the memory that the largest request takes. With a lower `bodies_bytes`, the node would refuse that
+    /// request each time and ask the client to try again.
+    pub fn largest_request_bytes(&self) -> usize {
+        self.request_bytes + self.entries * PART_BYTES
+    }
+}
+
+/// Why a body can be refused before it is parsed.
+pub(crate) const REFUSALS: &[Kind] = &[
+    Kind::UnsupportedContentType,
+    Kind::UnsupportedContentEncoding,
+    Kind::RequestTooLarge,
+    Kind::BodyTooSlow,
+    Kind::BadBody,
+    Kind::BadUtf8,
+    Kind::Overloaded,
+];
+
+/// Counts the bytes of all request bodies in memory.
+pub(crate) struct BodyMemory {
+    options: Arc<HttpOptions>,
+    in_use: AtomicUsize,
+}
+
+impl BodyMemory {
+    pub(crate) fn new(options: Arc<HttpOptions>) -> Self {
+        Self { options, in_use: AtomicUsize::new(0) }
+    }
+}
+
+/// The unparsed JSON text of a request. Its memory counts until this value is dropped.
+pub(crate) struct BodyText<'a> {
+    bytes: Bytes,
+    held: HeldBytes<'a>,
+}
+
+impl<'a> BodyText<'a> {
+    /// Decodes the text.
+    pub(crate) fn as_str(&self) -> Result<Cow<'_, str>, Problem> {
+        decode(&self.bytes)
+    }
+
+    /// Drops the text, of which `parts` entries were parsed. Returns a value that counts the memory of these entries.
+    pub(crate) fn made_into(self, parts: usize) -> Result<HeldBytes<'a>, Problem> {
+        let Self { bytes, mut held } = self;
+        drop(bytes);
+        held.add(parts * PART_BYTES)?;
+        Ok(held)
+    }
+}
+
+/// Decodes a body as text, without a byte order mark.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
+    const MARK: char = '\u{feff}';
+    match text::decode(bytes) {
+        Ok(Cow::Borrowed(text)) => Ok(text.strip_prefix(MARK).unwrap_or(text).into()),
+        Ok(owned) => Ok(owned),
+        Err(error) => Err(Problem::new(Kind::BadUtf8, format!("the body {error}"))),
+    }
+}
+
+/// Reads a body that must be JSON, without parsing it.
+pub(crate) async fn json<'a>(memory: &'a BodyMemory, request: Request) -> Result<BodyText<'a>, Problem> {
+    let (parts, body) = request.into_parts();
+    accept(memory, &parts.method, &parts.headers)?;
+    let limit = memory.options.body_timeout;
+    timeout(limit, collect(memory, body)).await.map_err(|_| {
+        let detail = format!("the body did not arrive within {} ms", limit.as_millis());
+        Problem::new(Kind::BodyTooSlow, detail).with("limit", limit.as_secs_f64())
+    })?
+}
+
+/// Returns the announced length of a large body; `None` for a short one, and for one over the size limit.
+pub(crate) fn large_length(headers: &HeaderMap, limits: &HttpLimits) -> Option<usize> {
+    length(headers).filter(|length| (SHORT_BYTES + 1..=limits.request_bytes).contains(length))
+}
+
+fn length(headers: &HeaderMap) -> Option<usize> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Checks the headers before the body is read. A client that sent `Expect` need not send a body that is refused here.
+fn accept(memory: &BodyMemory, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+    headers::json_body(method, headers)?;
+    match length(headers) {
+        Some(length) if length > memory.options.limits.request_bytes => Err(too_large(memory)),
+        _ => Ok(()),
+    }
+}
+
+async fn collect(memory: &BodyMemory, body: Body) -> Result<BodyText<'_>, Problem> {
+    let mut held = HeldBytes { memory, bytes: 0 };
+    let mut frames = body.into_data_stream();
+    let mut first = Bytes::new();
+    let mut rest = Vec::new();
+    let mut slow = BodyProgress::new();
+    loop {
+        let frame = match timeout(SLOW, frames.next()).await {
+            Ok(Some(frame)) => frame,
+            Ok(None) => break,
+            Err(_) => {
+                slow.check(memory, 0)?;
+                continue;
+            }
+        };
+        let frame = frame.map_err(|_| Problem::new(Kind::BadBody, "the body could not be read to its end"))?;
+        if held.bytes + frame.len() > memory.options.limits.request_bytes {
+            return Err(too_large(memory));
+        }
+        held.add(frame.len())?;
+        slow.check(memory, frame.len())?;
+        // Most bodies arrive in one piece. These are not copied.
+        if first.is_empty() {
+            first = frame;
+        } else {
+            if rest.is_empty() {
+                rest.extend_from_slice(&first);
+            }
+            rest.extend_from_slice(&frame);
+        }
+    }
+    let bytes = if rest.is_empty() { first } else { rest.into() };
+    Ok(BodyText { bytes, held })
+}
+
+/// Measures how fast a body arrives.
+struct BodyProgress {
+    since: Instant,
+    bytes: usize,
+}
+
+impl BodyProgress {
+    fn new() -> Self {
+        Self { since: Instant::now(), bytes: 0 }
+    }
+
+    /// Counts bytes that arrived. If memory is scarce and the body hardly makes progress, refuses the request: slow
+    /// clients must not keep out others.
+    fn check(&mut self, memory: &BodyMemory, bytes: usize) -> Result<(), Problem> {
+        self.bytes += bytes;
+        if self.since.elapsed() < SLOW {
+            return Ok(());
+        }
+        let came = std::mem::replace(self, Self::new()).bytes;
+        if came >= SLOW_BYTES || memory.in_use.load(Ordering::Relaxed) <= memory.options.limits.bodies_bytes / 2 {
+            return Ok(());
+        }
+        memory.options.metrics.body_refused();
+        let detail =
+            format!("{came} bytes of the body came in {} s, too few while there are many others", SLOW.as_secs());
+        Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", SLOW_BYTES))
+    }
+}
+
+fn too_large(memory: &BodyMemory) -> Problem {
+    let limit = memory.options.limits.request_bytes;
+    Problem::new(Kind::RequestTooLarge, format!("a request has at most {limit} bytes")).with("limit", limit)
+}
+
+/// Counts the memory of a body, or of the entries parsed from it, until this value is dropped.
+pub(crate) struct HeldBytes<'a> {
+    memory: &'a BodyMemory,
+    bytes: usize,
+}
+
+impl HeldBytes<'_> {
+    fn add(&mut self, bytes: usize) -> Result<(), Problem> {
+        let BodyMemory { in_use, options } = self.memory;
+        let limit = options.limits.bodies_bytes;
+        self.bytes += bytes;
+        if in_use.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
+            options.metrics.body_refused();
+            let detail = format!("the requests under way hold {limit} bytes, the most that they may");
+            return Err(Problem::new(Kind::Overloaded, detail)
+                .with("limit", limit)
+                .set_by("CAUSEWAY_MAX_BODIES_BYTES"));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for HeldBytes<'_> {
+    fn drop(&mut self) {
+        self.memory.in_use.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}

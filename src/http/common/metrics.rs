@@ -1,0 +1,219 @@
+//! The metrics of the client API (docs/metrics.md).
+//!
+//! Clients can't choose labels: each has a fixed set of values. To count a request takes no lock and allocates nothing,
+//! except for the first one with its labels.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{self, Poll};
+use std::time::{Duration, Instant};
+
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use pin_project_lite::pin_project;
+use prometheus::{
+    Histogram, HistogramVec, IntCounter, IntCounterVec, Registry, opts, register_histogram_vec_with_registry,
+    register_histogram_with_registry, register_int_counter_vec_with_registry, register_int_counter_with_registry,
+};
+use tower::layer::layer_fn;
+use tower::{Layer, Service};
+
+use super::problem::Kind;
+use super::routes::{PATHS, route};
+
+/// Any other method or path is counted under this name.
+const OTHER: &str = "other";
+const METHODS: [&str; 5] = ["GET", "PATCH", "POST", "HEAD", "PUT"];
+const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+
+/// Why access control refuses requests.
+const TURNED_AWAY: [Kind; 4] = [Kind::WrongHost, Kind::CrossOrigin, Kind::NotAuthenticated, Kind::NotAllowed];
+
+/// Upper bounds in seconds: from a read in memory to the longest wait.
+const SECONDS: [f64; 15] =
+    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
+
+/// The metrics of one node's client API. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct HttpMetrics(Arc<RequestCounts>);
+
+#[derive(Debug)]
+struct RequestCounts {
+    registry: Registry,
+    requests: HistogramVec,
+    /// The histograms of `requests` that are in use. A request finds its own here without a lock.
+    found: Vec<OnceLock<Histogram>>,
+    writes: Histogram,
+    refused_bodies: IntCounter,
+    refused_answers: IntCounter,
+    turned_away: IntCounterVec,
+}
+
+impl Default for HttpMetrics {
+    fn default() -> Self {
+        Self::register(&Registry::new())
+    }
+}
+
+impl HttpMetrics {
+    /// Registers the metrics. Each node has a registry of its own.
+    pub fn register(registry: &Registry) -> Self {
+        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
+        let requests = register_histogram_vec_with_registry!(
+            "causeway_http_request_duration_seconds",
+            "How long the client API took to answer, by route, method and class of status.",
+            &["route", "method", "status"],
+            SECONDS.to_vec(),
+            registry
+        );
+        let writes = register_histogram_with_registry!(
+            "causeway_write_duration_seconds",
+            "From the acceptance of a client's write to when it was durable and visible on this node.",
+            SECONDS.to_vec(),
+            registry
+        );
+        let refused = opts!(
+            "causeway_overload_refusals_total",
+            "Requests refused because too much was going on at once, by what there was too much of."
+        );
+        let refused_bodies =
+            register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
+        let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
+        let turned_away = register_int_counter_vec_with_registry!(
+            "causeway_client_refusals_total",
+            "Requests of clients that did not get in, whatever they asked for, by why.",
+            &["reason"],
+            registry
+        );
+        let turned_away = turned_away.expect(UNIQUE);
+        // These counters exist from the start.
+        TURNED_AWAY.iter().for_each(|kind| drop(turned_away.with_label_values(&[kind.slug()])));
+        let places = (PATHS.len() + 1) * (METHODS.len() + 1) * CLASSES.len();
+        Self(Arc::new(RequestCounts {
+            registry: registry.clone(),
+            requests: requests.expect(UNIQUE),
+            found: (0..places).map(|_| OnceLock::new()).collect(),
+            writes: writes.expect(UNIQUE),
+            refused_bodies: refused_bodies.expect(UNIQUE),
+            refused_answers: refused_answers.expect(UNIQUE),
+            turned_away,
+        }))
+    }
+
+    /// How many bodies were refused because there were too many at once.
+    pub fn refused_bodies(&self) -> u64 {
+        self.0.refused_bodies.get()
+    }
+
+    pub(crate) fn body_refused(&self) {
+        self.0.refused_bodies.inc();
+    }
+
+    /// How many answers were refused because others took all the memory or threads.
+    pub fn refused_answers(&self) -> u64 {
+        self.0.refused_answers.get()
+    }
+
+    pub(crate) fn answer_refused(&self) {
+        self.0.refused_answers.inc();
+    }
+
+    /// Counts a request that access control refused.
+    pub(crate) fn turned_away(&self, kind: Kind) {
+        self.0.turned_away.with_label_values(&[kind.slug()]).inc();
+    }
+
+    pub(crate) fn written(&self, took: Duration) {
+        self.0.writes.observe(took.as_secs_f64());
+    }
+
+    fn answered(&self, asked: RequestLabels, status: StatusCode) {
+        let class = (usize::from(status.as_u16()) / 100).clamp(1, CLASSES.len()) - 1;
+        let place = (asked.route * (METHODS.len() + 1) + asked.method) * CLASSES.len() + class;
+        let found = self.0.found[place].get_or_init(|| {
+            let route = PATHS.get(asked.route).unwrap_or(&OTHER);
+            let method = METHODS.get(asked.method).unwrap_or(&OTHER);
+            self.0.requests.with_label_values(&[route, method, &CLASSES[class]])
+        });
+        found.observe(asked.began.elapsed().as_secs_f64());
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.0.registry
+    }
+}
+
+/// The labels of a request, as indexes of `PATHS` and `METHODS`. The index after the last one means any other.
+#[derive(Clone, Copy)]
+struct RequestLabels {
+    began: Instant,
+    route: usize,
+    method: usize,
+}
+
+impl RequestLabels {
+    fn now(request: &Request) -> Self {
+        let route = route(request.uri().path()).unwrap_or(PATHS.len());
+        let method: &Method = request.method();
+        let method = METHODS.iter().position(|known| method == *known).unwrap_or(METHODS.len());
+        Self { began: Instant::now(), route, method }
+    }
+}
+
+/// Counts the requests that go through.
+pub(crate) fn layer<S>(metrics: HttpMetrics) -> impl Layer<S, Service = CountedRequests<S>> + Clone {
+    layer_fn(move |inner| CountedRequests { inner, metrics: metrics.clone() })
+}
+
+/// Answers requests and counts them.
+#[derive(Clone)]
+pub(crate) struct CountedRequests<S> {
+    inner: S,
+    metrics: HttpMetrics,
+}
+
+impl<S, B> Service<Request> for CountedRequests<S>
+where
+    S: Service<Request, Response = Response<B>, Error = Infallible>,
+{
+    type Response = S::Response;
+    type Error = Infallible;
+    type Future = Answering<S::Future>;
+
+    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let asked = RequestLabels::now(&request);
+        Answering { answer: self.inner.call(request), asked, metrics: self.metrics.clone() }
+    }
+}
+
+pin_project! {
+    /// Counts an answer when it is ready. Every request passes through this, so it allocates nothing.
+    pub(crate) struct Answering<F> {
+        #[pin]
+        answer: F,
+        asked: RequestLabels,
+        metrics: HttpMetrics,
+    }
+}
+
+impl<F, B> Future for Answering<F>
+where
+    F: Future<Output = Result<Response<B>, Infallible>>,
+{
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut task::Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        let answer = this.answer.poll(context);
+        if let Poll::Ready(Ok(response)) = &answer {
+            this.metrics.answered(*this.asked, response.status());
+        }
+        answer
+    }
+}

@@ -1,0 +1,110 @@
+//! The limits and options of the client API.
+
+use std::time::Duration;
+
+use opentelemetry_sdk::trace::Sampler;
+use tokio::sync::watch;
+
+use super::hosts::AllowedHosts;
+use super::metrics::HttpMetrics;
+use super::view::Resolve;
+use crate::security::auth::ClientAccess;
+
+/// Limits of requests and answers.
+#[derive(Clone, Debug)]
+pub struct HttpLimits {
+    /// Bytes of a key in a write. Reads have no such limit: a longer key may have come from another node.
+    pub key_bytes: usize,
+    /// Bytes of a value in a write.
+    pub value_bytes: usize,
+    /// Bytes of a request's body.
+    pub request_bytes: usize,
+    /// Keys that one request writes or reads.
+    pub entries: usize,
+    /// Bytes of values in an answer with several values. The first one is always included. The answer names the keys
+    /// whose values were left out.
+    pub answer_bytes: usize,
+    /// Keys on a page of `/keys` or `/conflicts`.
+    pub page_keys: usize,
+    /// Concurrent watches.
+    pub watchers: usize,
+    /// Bytes of all request bodies in memory. A body counts from its arrival until its request is processed.
+    pub bodies_bytes: usize,
+    /// Bytes of all large answers in memory. An answer counts until its client has taken it.
+    pub answers_bytes: usize,
+}
+
+impl Default for HttpLimits {
+    fn default() -> Self {
+        Self {
+            key_bytes: 1024,
+            value_bytes: 1024 * 1024,
+            request_bytes: 8 * 1024 * 1024,
+            entries: 10_000,
+            answer_bytes: 8 * 1024 * 1024,
+            page_keys: 1000,
+            watchers: 1024,
+            bodies_bytes: 96 * 1024 * 1024,
+            answers_bytes: 64 * 1024 * 1024,
+        }
+    }
+}
+
+/// Options of the client API.
+#[derive(Clone, Debug)]
+pub struct HttpOptions {
+    pub limits: HttpLimits,
+    /// How long a request's body may take to arrive.
+    pub body_timeout: Duration,
+    /// How long a request waits for a context or for acknowledgements if it does not say.
+    pub default_wait: Duration,
+    /// The longest wait that a request can ask for. A longer one is cut to this.
+    pub max_wait: Duration,
+    /// How long a watch waits for a client that reads nothing, before the watch ends.
+    pub watch_patience: Duration,
+    /// How long a watch may be silent before it sends its cursor.
+    pub watch_keep_alive: Duration,
+    /// How long a backup waits for a client that reads nothing, before the backup ends.
+    pub backup_patience: Duration,
+    /// Becomes true when the node is stopping. Streams then end.
+    pub stopping: Option<watch::Receiver<bool>>,
+    /// The source revision that this program was built from, if known.
+    pub revision: Option<&'static str>,
+    /// The URL of a trace, for the console. `{trace_id}` in it stands for the trace's id.
+    pub traces_url: Option<String>,
+    /// Which of several siblings a read shows if the request does not say.
+    pub resolve: Resolve,
+    /// The host names that the node answers to.
+    pub hosts: AllowedHosts,
+    /// The tokens that clients need, if any.
+    pub clients: ClientAccess,
+    /// Decides which requests get a span. Without it, none does.
+    pub sampler: Option<Sampler>,
+    /// Whether the listener speaks TLS.
+    pub tls: bool,
+    /// The metrics of the client API, and the registry that `/metrics` shows.
+    pub metrics: HttpMetrics,
+}
+
+impl Default for HttpOptions {
+    fn default() -> Self {
+        Self {
+            limits: HttpLimits::default(),
+            body_timeout: Duration::from_secs(30),
+            default_wait: Duration::from_secs(2),
+            max_wait: Duration::from_secs(30),
+            watch_patience: Duration::from_secs(30),
+            watch_keep_alive: Duration::from_secs(15),
+            backup_patience: Duration::from_secs(60),
+            stopping: None,
+            revision: None,
+            traces_url: None,
+            resolve: Resolve::Arrival,
+            hosts: AllowedHosts::default(),
+            clients: ClientAccess::default(),
+            sampler: None,
+            tls: false,
+            metrics: HttpMetrics::default(),
+        }
+    }
+}

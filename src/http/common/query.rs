@@ -1,0 +1,74 @@
+//! Parses queries strictly: unknown, duplicate and malformed parameters are refused.
+
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode_str;
+
+use super::problem::{Kind, Problem, shown};
+
+/// Why the query of a call with parameters can be refused.
+pub(crate) const REFUSALS: &[Kind] = &[Kind::BadQuery, Kind::UnknownParameter, Kind::DuplicateParameter];
+
+/// Why the query of a call without parameters can be refused.
+pub(crate) const NONE_KNOWN: &[Kind] = &[Kind::BadQuery, Kind::UnknownParameter];
+
+/// Returns the values of the `known` parameters, in that order.
+pub(crate) fn params<'q, const N: usize>(
+    query: Option<&'q str>,
+    known: [&'static str; N],
+) -> Result<[Option<Cow<'q, str>>; N], Problem> {
+    let mut values = [const { None }; N];
+    for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let (name, value) = (decode(name)?, decode(value)?);
+        let Some(index) = known.iter().position(|known| *known == name) else {
+            return Err(unknown(&name, &known));
+        };
+        if values[index].replace(value).is_some() {
+            let detail = format!("the parameter '{name}' is given more than once");
+            return Err(Problem::new(Kind::DuplicateParameter, detail).with("parameter", known[index]));
+        }
+    }
+    Ok(values)
+}
+
+/// Returns the problem for an invalid value.
+pub(crate) fn bad_value(name: &'static str, value: &str, expected: &str) -> Problem {
+    let detail = format!("{name} is {expected}, not '{}'", shown(value));
+    Problem::new(Kind::BadParameter, detail).with("parameter", name)
+}
+
+/// Returns the problem for a missing parameter.
+pub(crate) fn missing(name: &'static str, expected: &str) -> Problem {
+    let detail = format!("the parameter '{name}' is missing: {expected}");
+    Problem::new(Kind::BadParameter, detail).with("parameter", name)
+}
+
+fn unknown(name: &str, known: &[&'static str]) -> Problem {
+    let known = match known {
+        [] => "this call takes none".to_owned(),
+        known => format!("this call takes {}", known.join(", ")),
+    };
+    let detail = format!("there is no parameter '{}'; {known}", shown(name));
+    Problem::new(Kind::UnknownParameter, detail).with("parameter", shown(name))
+}
+
+fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
+    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+        return Ok(Cow::Borrowed(text));
+    }
+    // The decoder keeps a stray '%'. The request would then be about another key than the one meant.
+    let stray = text.split('%').skip(1).any(|rest| !matches!(rest.as_bytes(), [a, b, ..] if is_hex(*a) && is_hex(*b)));
+    if stray {
+        return Err(Problem::new(Kind::BadQuery, "a '%' in the query is not followed by two hex digits"));
+    }
+    let spaced = text.replace('+', " ");
+    let decoded = percent_decode_str(&spaced)
+        .decode_utf8()
+        .map_err(|_| Problem::new(Kind::BadQuery, "the query is not UTF-8 once its percent-encoding is undone"))?;
+    Ok(Cow::Owned(decoded.into_owned()))
+}
+
+fn is_hex(byte: u8) -> bool {
+    byte.is_ascii_hexdigit()
+}

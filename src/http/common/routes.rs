@@ -1,0 +1,81 @@
+//! The paths of all routes, and what each requires of a token.
+
+use axum::http::Method;
+
+use crate::security::auth::Scope;
+
+pub(crate) const READ: &str = "/read";
+pub(crate) const SET: &str = "/set";
+pub(crate) const KEYS: &str = "/keys";
+pub(crate) const CONFLICTS: &str = "/conflicts";
+pub(crate) const FINGERPRINT: &str = "/fingerprint";
+pub(crate) const BACKUP: &str = "/backup";
+pub(crate) const WRITES: &str = "/writes/{dot}";
+pub(crate) const STATUS: &str = "/status";
+pub(crate) const CLUSTER: &str = "/cluster";
+pub(crate) const CLUSTER_EVENTS: &str = "/cluster/events";
+pub(crate) const PENDING: &str = "/pending";
+pub(crate) const LATENCY: &str = "/latency";
+pub(crate) const DRAINING: &str = "/draining";
+pub(crate) const LIVEZ: &str = "/livez";
+pub(crate) const READYZ: &str = "/readyz";
+pub(crate) const METRICS: &str = "/metrics";
+pub(crate) const WATCH: &str = "/watch";
+pub(crate) const OPENAPI: &str = "/openapi.json";
+
+/// What a call needs if the node requires tokens.
+pub(crate) enum RequiredScope {
+    Nothing,
+    /// Any token.
+    Token,
+    /// A token with this scope. The call itself checks keys and prefixes with [`KeyAccess`].
+    ForSome(Scope),
+    /// A token with this scope for all keys.
+    ForAll(Scope),
+}
+
+/// Returns what a call needs if the node requires tokens. A call that is not listed here needs one.
+pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
+    let is_seen = matches!(*method, Method::GET | Method::HEAD);
+    match route(path).map(|route| PATHS[route]) {
+        Some(LIVEZ | READYZ | OPENAPI) => RequiredScope::Nothing,
+        Some(READ | KEYS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
+        Some(SET) => RequiredScope::ForSome(Scope::Write),
+        Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
+        Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
+        Some(STATUS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
+        Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
+        Some(DRAINING) => RequiredScope::ForSome(Scope::Admin),
+        Some(_) | None => RequiredScope::Token,
+    }
+}
+
+pub(crate) const PATHS: &[&str] = &[
+    READ,
+    SET,
+    KEYS,
+    CONFLICTS,
+    FINGERPRINT,
+    BACKUP,
+    WRITES,
+    STATUS,
+    CLUSTER,
+    CLUSTER_EVENTS,
+    PENDING,
+    LATENCY,
+    DRAINING,
+    LIVEZ,
+    READYZ,
+    METRICS,
+    WATCH,
+    OPENAPI,
+];
+
+/// Returns the index in [`PATHS`] of a path's route.
+pub(crate) fn route(path: &str) -> Option<usize> {
+    PATHS.iter().position(|route| match route.split_once('{') {
+        None => *route == path,
+        // The route ends in a parameter.
+        Some((before, _)) => path.strip_prefix(before).is_some_and(|rest| !rest.is_empty() && !rest.contains('/')),
+    })
+}

@@ -1,0 +1,186 @@
+//! Makes a server span for each sampled request, and returns the trace context for writes.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{self, Poll};
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, Method};
+use axum::response::{IntoResponse, Response};
+use futures_util::future::{BoxFuture, Either, MapOk};
+use futures_util::{FutureExt as _, TryFuture, TryFutureExt as _};
+use opentelemetry::Context;
+use opentelemetry::propagation::{Extractor, TextMapPropagator};
+use opentelemetry::trace::{FutureExt, SpanContext, SpanKind, TraceContextExt};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
+use tower::layer::layer_fn;
+use tower::{Layer, Service};
+use tracing::field::{Empty, display};
+use tracing::{Instrument, Span, info_span};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+use super::routes::{self, PATHS};
+use crate::causality::Dot;
+use crate::replica::TraceContext;
+
+/// The header that names a client's trace.
+const TRACE_PARENT: &str = "traceparent";
+
+/// Programs ask for these all the time. Their spans would hide the others.
+const UNTRACED: [&str; 4] = ["/livez", "/readyz", "/status", "/metrics"];
+
+/// Decides which requests get a span, and makes it.
+#[derive(Debug)]
+pub(crate) struct Tracing {
+    pub(crate) sampler: Sampler,
+    /// `http` or `https`.
+    pub(crate) scheme: &'static str,
+}
+
+impl Tracing {
+    /// Returns whether a request gets a span. The sampler decides before the span is made, because a span that is not
+    /// recorded costs as much as one that is, and most requests need none.
+    fn wants(&self, parent: Option<&Context>) -> bool {
+        let trace_id = match parent {
+            Some(parent) => parent.span().span_context().trace_id(),
+            None => RandomIdGenerator::default().new_trace_id(),
+        };
+        let result = self.sampler.should_sample(parent, trace_id, "", &SpanKind::Server, &[], &[]);
+        result.decision == SamplingDecision::RecordAndSample
+    }
+
+    /// Returns the span of a request. It continues the client's trace if there is one.
+    fn span(&self, request: &Request, parent: Option<Context>) -> Span {
+        let method = known_method(request.method());
+        let route = routes::route(request.uri().path()).map(|index| PATHS[index]);
+        let name = [method.unwrap_or("HTTP"), route.unwrap_or_default()].join(" ");
+        // The query is left out: keys may be private, and more people can see traces than the store.
+        let span = info_span!(
+            "request",
+            otel.name = name.trim_end(),
+            otel.kind = "server",
+            otel.status_code = Empty,
+            http.request.method = method.unwrap_or("_OTHER"),
+            http.request.method_original = method.is_none().then(|| request.method().as_str()),
+            http.response.status_code = Empty,
+            http.route = route,
+            url.path = request.uri().path(),
+            url.scheme = self.scheme,
+            error.type = Empty,
+            causeway.dot = Empty,
+        );
+        if let Some(parent) = parent {
+            // This fails if nothing collects spans.
+            let _ = span.set_parent(parent);
+        }
+        span
+    }
+}
+
+/// Puts a span around requests.
+pub(crate) fn layer<S>(tracing: Tracing) -> impl Layer<S, Service = Traced<S>> + Clone {
+    let tracing = Arc::new(tracing);
+    layer_fn(move |inner| Traced { inner, tracing: tracing.clone() })
+}
+
+/// Answers requests, with a span around those that are sampled. The others pass unchanged.
+#[derive(Clone)]
+pub(crate) struct Traced<S> {
+    inner: S,
+    tracing: Arc<Tracing>,
+}
+
+impl<S> Service<Request> for Traced<S>
+where
+    S: Service<Request, Error = Infallible>,
+    S::Response: IntoResponse + 'static,
+    S::Future: Send + 'static,
+{
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Either<ServiceResult<S::Future>, BoxFuture<'static, Result<Response, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let mut answer = |request| self.inner.call(request).map_ok(IntoResponse::into_response as fn(_) -> _);
+        if UNTRACED.contains(&request.uri().path()) {
+            return Either::Left(answer(request));
+        }
+        let parent = remote_context(request.headers());
+        if self.tracing.wants(parent.as_ref()) {
+            let span = self.tracing.span(&request, parent);
+            let answered = span.in_scope(|| answer(request)).inspect_ok(note_status);
+            return Either::Right(answered.instrument(span).boxed());
+        }
+        match parent {
+            // A write of this request still belongs to the client's trace.
+            Some(parent) => Either::Right(answer(request).with_context(parent).boxed()),
+            None => Either::Left(answer(request)),
+        }
+    }
+}
+
+type ServiceResult<F> = MapOk<F, fn(<F as TryFuture>::Ok) -> Response>;
+
+fn note_status(response: &Response) {
+    let (status, span) = (response.status(), Span::current());
+    span.record("http.response.status_code", i64::from(status.as_u16()));
+    if status.is_server_error() {
+        span.record("error.type", status.as_str());
+        span.record("otel.status_code", "ERROR");
+    }
+}
+
+/// Returns the trace context of a write: the request's span, or the client's own if there is none.
+pub(crate) fn of_write(headers: &HeaderMap) -> Option<TraceContext> {
+    let span = current().or_else(|| Some(remote_context(headers)?.span().span_context().clone()))?;
+    Some(TraceContext {
+        trace_id: span.trace_id().to_bytes(),
+        span_id: span.span_id().to_bytes(),
+        flags: span.trace_flags().to_u8(),
+    })
+}
+
+/// Records the dot of the request's write in its span.
+pub(crate) fn note_dot(dot: Dot) {
+    Span::current().record("causeway.dot", display(dot));
+}
+
+/// Returns the id of the current request's trace, if it has one.
+pub(crate) fn trace_id() -> Option<String> {
+    current().map(|span| span.trace_id().to_string())
+}
+
+fn current() -> Option<SpanContext> {
+    Some(Context::map_current(|context| context.span().span_context().clone())).filter(SpanContext::is_valid)
+}
+
+/// Returns the client's span, if the headers name one.
+fn remote_context(headers: &HeaderMap) -> Option<Context> {
+    if !headers.contains_key(TRACE_PARENT) {
+        return None;
+    }
+    let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &HeaderCarrier(headers));
+    context.has_active_span().then_some(context)
+}
+
+struct HeaderCarrier<'a>(&'a HeaderMap);
+
+impl Extractor for HeaderCarrier<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key)?.to_str().ok()
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.keys().map(|name| name.as_str()).collect()
+    }
+}
+
+fn known_method(method: &Method) -> Option<&'static str> {
+    const KNOWN: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
+    KNOWN.into_iter().find(|known| method == known)
+}

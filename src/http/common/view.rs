@@ -1,0 +1,201 @@
+//! The JSON form of siblings, and the choice of the sibling that a read shows.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, token_value};
+use super::problem::Problem;
+use super::query::bad_value;
+use crate::causality::{Dot, WallMs};
+use crate::node::NodeHandle;
+use crate::replica::{Op, Sibling, Siblings, TraceContext, Value};
+
+/// Which of several siblings a read shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]
+#[schema(rename_all = "lowercase")]
+pub enum Resolve {
+    /// The sibling that reached this node last.
+    Arrival,
+    /// The sibling with the latest clock reading. It is the same on every node.
+    Newest,
+    /// All siblings.
+    All,
+}
+
+impl Resolve {
+    /// Parses the parameter `resolve`. Without it, returns `default`.
+    pub(crate) fn of(parameter: Option<&str>, default: Self) -> Result<Self, Problem> {
+        match parameter {
+            None => Ok(default),
+            Some("arrival") => Ok(Self::Arrival),
+            Some("newest") => Ok(Self::Newest),
+            Some("all") => Ok(Self::All),
+            Some(other) => Err(bad_value("resolve", other, "arrival, newest or all")),
+        }
+    }
+
+    /// Returns the sibling that a plain answer shows.
+    pub(crate) fn shown(self, siblings: &Siblings) -> Option<&Sibling> {
+        match self {
+            Self::Arrival | Self::All => siblings.latest(),
+            Self::Newest => siblings.newest(),
+        }
+    }
+
+    /// Returns all siblings. The one that a plain answer shows comes first.
+    pub(crate) fn ordered(self, siblings: &Siblings) -> Vec<&Sibling> {
+        let mut ordered: Vec<&Sibling> = siblings.iter().rev().collect();
+        if self == Self::Newest {
+            ordered.sort_by_key(|sibling| std::cmp::Reverse((sibling.hlc, sibling.dot)));
+        }
+        ordered
+    }
+}
+
+/// The siblings of a key. The one that a plain answer shows comes first. Those over the size limit are left out.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct KeySiblings<'a> {
+    key: &'a str,
+    siblings: Vec<SiblingView>,
+    /// How many siblings were left out.
+    #[serde(skip_serializing_if = "is_zero")]
+    left_out: usize,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
+impl<'a> KeySiblings<'a> {
+    pub(crate) fn new(key: &'a str, siblings: &Siblings, resolve: Resolve, room: &mut ValueBudget) -> Self {
+        let fitting = resolve.ordered(siblings).into_iter().take_while(|sibling| room.takes(sibling.value.len()));
+        let shown: Vec<SiblingView> = fitting.map(SiblingView::from).collect();
+        let left_out = siblings.len() - shown.len();
+        Self { key, siblings: shown, left_out }
+    }
+
+    pub(crate) fn key(&self) -> &str {
+        self.key
+    }
+
+    /// Whether the key has siblings, but there was no room for any.
+    pub(crate) fn shows_nothing_of_some(&self) -> bool {
+        self.siblings.is_empty() && self.left_out > 0
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = Sibling)]
+struct SiblingView {
+    #[schema(value_type = String)]
+    value: Value,
+    /// The name of the write.
+    dot: String,
+    /// The node that accepted the write.
+    node: u32,
+    #[schema(format = DateTime)]
+    written_at: String,
+    /// The position of the write in this node's log. All other fields are the same on every node.
+    arrival: u64,
+}
+
+impl From<&Sibling> for SiblingView {
+    fn from(sibling: &Sibling) -> Self {
+        Self {
+            value: sibling.value.clone(),
+            dot: sibling.dot.to_string(),
+            node: sibling.dot.origin.node.0,
+            written_at: time(sibling.hlc.wall()),
+            arrival: sibling.arrival,
+        }
+    }
+}
+
+/// The bytes of values that an answer may still contain.
+pub(crate) struct ValueBudget {
+    left: usize,
+    empty: bool,
+}
+
+impl ValueBudget {
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self { left: bytes, empty: true }
+    }
+
+    /// Takes room for a value, and returns whether it fits. The first always does; after one that did not, only empty
+    /// ones.
+    pub(crate) fn takes(&mut self, bytes: usize) -> bool {
+        let fits = self.empty || bytes <= self.left;
+        self.left = if fits { self.left.saturating_sub(bytes) } else { 0 };
+        self.empty = false;
+        fits
+    }
+}
+
+/// The last millisecond that RFC 3339 can express. Another node's clock may show a later one.
+const LAST_MS: u64 = 253_402_300_799_999;
+
+/// Formats a time as RFC 3339 in UTC, with milliseconds.
+pub(crate) fn time(at: WallMs) -> String {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at.0.min(LAST_MS))).to_string()
+}
+
+/// Returns a version vector for JSON: for each origin, the last of its ops.
+pub(crate) fn vector(entries: impl IntoIterator<Item = Dot>) -> BTreeMap<String, u64> {
+    entries.into_iter().map(|last| (last.origin.to_string(), last.counter)).collect()
+}
+
+/// Returns the id of an op's trace in hex; `None` if the trace was not recorded.
+pub(crate) fn trace_id(op: &Op) -> Option<String> {
+    let trace = op.trace.filter(TraceContext::is_sampled)?;
+    Some(format!("{:032x}", u128::from_be_bytes(trace.trace_id)))
+}
+
+/// Returns an answer with a JSON body that must not be cached.
+pub(crate) fn json(body: &impl Serialize) -> Response {
+    (
+        [(CONTENT_TYPE, HeaderValue::from_static("application/json")), (CACHE_CONTROL, NO_STORE)],
+        serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON"),
+    )
+        .into_response()
+}
+
+/// Returns a JSON answer with a causal context.
+pub(crate) fn json_with_context(body: &impl Serialize, token: &str) -> Response {
+    let mut response = json(body);
+    response.headers_mut().insert(CAUSAL_CONTEXT, token_value(token));
+    response
+}
+
+/// Returns a JSON answer to a read of the node's state.
+pub(crate) fn json_of_state(catching_up: CatchingUp, body: &impl Serialize, token: &str) -> Response {
+    let mut response = json_with_context(body, token);
+    catching_up.mark(response.headers_mut());
+    response
+}
+
+/// Whether a state transfer to this node is under way. Reads may then lack older writes.
+#[derive(Clone, Copy)]
+pub(crate) struct CatchingUp(bool);
+
+impl CatchingUp {
+    /// Must be called before the snapshot is taken. Later, the transfer may be over, and the snapshot lacks its writes.
+    pub(crate) fn of(node: &NodeHandle) -> Self {
+        Self(node.is_receiving_state())
+    }
+
+    /// Marks an answer with the header `Causeway-Catching-Up`.
+    pub(crate) fn mark(self, headers: &mut HeaderMap) {
+        if self.0 {
+            headers.insert(CAUSEWAY_CATCHING_UP, HeaderValue::from_static("1"));
+        }
+    }
+}
+
+pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");

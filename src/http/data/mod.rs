@@ -1,0 +1,65 @@
+//! The routes that applications use: read, write, list and watch keys.
+
+pub(super) mod conflicts;
+pub(super) mod keys;
+mod paging;
+pub(super) mod read;
+pub(super) mod read_many;
+pub(super) mod session;
+pub(super) mod set;
+mod tokens;
+pub(super) mod watch;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{get, patch};
+use tokio::sync::Semaphore;
+
+use super::common::answers::AnswerMemory;
+use super::common::body::BodyMemory;
+use super::common::options::HttpOptions;
+use super::common::routes;
+use crate::node::NodeHandle;
+use tokens::StateTokens;
+use watch::{RunId, WatchedLog};
+
+struct DataState {
+    node: NodeHandle,
+    options: Arc<HttpOptions>,
+    bodies: Arc<BodyMemory>,
+    answers: Arc<AnswerMemory>,
+    tokens: StateTokens,
+    /// Permits for watches.
+    watchers: Arc<Semaphore>,
+    watched_log: WatchedLog,
+    run: RunId,
+}
+
+type SharedDataState = State<Arc<DataState>>;
+
+pub(super) fn router(
+    node: NodeHandle,
+    options: Arc<HttpOptions>,
+    bodies: Arc<BodyMemory>,
+    answers: Arc<AnswerMemory>,
+) -> Router {
+    let state = DataState {
+        tokens: StateTokens::new(),
+        watchers: Arc::new(Semaphore::new(options.limits.watchers)),
+        watched_log: WatchedLog::default(),
+        run: RunId::new(),
+        node,
+        options,
+        bodies,
+        answers,
+    };
+    Router::new()
+        .route(routes::READ, get(read::read).post(read_many::read_many))
+        .route(routes::SET, patch(set::set))
+        .route(routes::KEYS, get(keys::keys))
+        .route(routes::CONFLICTS, get(conflicts::conflicts))
+        .route(routes::WATCH, get(watch::watch))
+        .with_state(Arc::new(state))
+}

@@ -1,0 +1,217 @@
+//! `GET /watch`: every change of a prefix, exactly once and in causal order, as server-sent events.
+//!
+//! A watch reads this node's op log. There, each op comes after all ops that its writer knew, and keeps its position
+//! across restarts. So a client can resume with a [`Cursor`]: a log, a position in it, and the op at that position. The
+//! node stores nothing for the client.
+//!
+//! A watch reads a small batch when the published view has new ops and the client has taken the previous batch. So a
+//! slow client costs no more than a fast one.
+
+mod change;
+mod cursor;
+mod log;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+
+use self::cursor::Cursor;
+pub(super) use self::cursor::RunId;
+use self::log::ChangeBatch;
+pub(super) use self::log::WatchedLog;
+use super::{DataState, SharedDataState};
+use crate::causality::Dot;
+use crate::http::common::access::KeyAccess;
+use crate::http::common::blocking::blocking;
+use crate::http::common::params::Cursors;
+use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::query;
+use crate::http::common::refusals::refusals;
+use crate::http::common::sse::{self, EventName, EventSender, StreamEnd};
+use crate::node::NodeHandle;
+use crate::replica::{LEAP, View};
+use crate::storage::BatchLimit;
+
+/// A watch collects changes for this long. Under load, it sends a hundred pieces a second, not one per commit.
+const GATHER: Duration = Duration::from_millis(10);
+
+/// Events are sent together in pieces of about this size.
+const PIECE_BYTES: usize = 64 << 10;
+
+refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadCursor, Kind::CursorGone, Kind::Stopping]);
+
+/// Watch the changes of a prefix
+///
+/// Reports every change exactly once and in causal order, as server-sent events: `start`, then `change` for each write,
+/// `cursor` when nothing has changed for long, and `closed` or `reset` as the last. A client can resume after any event
+/// but the last by its `id`.
+#[utoipa::path(
+    get, path = "/watch", operation_id = "watch", tag = "data",
+    params(
+        ("prefix" = Option<String>, Query, description = "Only keys that begin so"),
+        Cursors,
+    ),
+    responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
+)]
+pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
+    let [prefix, after] = query::params(request.uri().query(), ["prefix", "after"])?;
+    KeyAccess::of(request.extensions()).to_prefix(prefix.as_deref().unwrap_or_default())?;
+    let given = Cursor::given(request.headers(), after.as_deref())?;
+    let admitted = state.watchers.clone().try_acquire_owned().map_err(|_| {
+        let detail = "this node has as many watches as it may have";
+        Problem::new(Kind::Overloaded, detail).with("limit", state.options.limits.watchers)
+    })?;
+    let view = current(&state.node).await?;
+    let cursor = match given {
+        Some(given) => resumed(&state, given).await?.ok_or_else(gone)?,
+        None => cursor_at(&state, view.position).await?,
+    };
+
+    let context = state.tokens.of(&view.vector).text.clone();
+    let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: state.node.members().own.0, context });
+    let prefix = prefix.unwrap_or_default().into();
+    let watch =
+        WatchStream { state: state.clone(), prefix, cursor, installations: view.installations, told: Instant::now() };
+    Ok(sse::answer(&request, &state.options, &state.answers, first, admitted, |events| watch.run(events)))
+}
+
+#[derive(Serialize)]
+struct WatchStart {
+    node: u32,
+    context: String,
+}
+
+fn gone() -> Problem {
+    let detail = "this node's log is not the cursor's, or does not have its op at that place: it is of another node, or of \
+                  before this node's volume was restored or wiped or it was caught up by another node's whole state, or no longer kept; \
+                  watch without a cursor, and read \
+                  what there is with the context of the event 'start'";
+    Problem::new(Kind::CursorGone, detail)
+}
+
+/// Returns the published view. A state transfer replaces the log before its view is published; this waits for it.
+async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
+    let view = node.view();
+    match node.log_start() {
+        start if view.position < start => {
+            let stopping = || Problem::new(Kind::Stopping, "this node is stopping");
+            node.advanced(start - 1).await.ok_or_else(stopping)
+        }
+        _ => Ok(view),
+    }
+}
+
+/// Returns the cursor of a visible position.
+async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> {
+    let log = state.node.log_id();
+    Ok(match op_at(&state.node, position).await? {
+        Some(dot) => Cursor::Behind { position, dot, log },
+        None if position == 0 => Cursor::Start,
+        None => Cursor::Here { position, run: state.run, log },
+    })
+}
+
+/// Returns the given cursor if the log continues after it without a gap, otherwise `None`.
+async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Problem> {
+    let Some(has_start) = given.position().checked_sub(state.node.log_start()) else { return Ok(None) };
+    let log_id = state.node.log_id();
+    let is_good = match given {
+        Cursor::Start => has_start == 0,
+        Cursor::Behind { position, dot, log } => log == log_id && op_at(&state.node, position).await? == Some(dot),
+        Cursor::Here { position, run, log } => {
+            log == log_id && run == state.run && position <= state.node.view().position
+        }
+    };
+    Ok(is_good.then_some(given))
+}
+
+/// Returns the op at a position of the log.
+async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem> {
+    let Some(before) = position.checked_sub(1) else { return Ok(None) };
+    let (node, one) = (node.clone(), BatchLimit { ops: 1, bytes: 1 });
+    let found = blocking(move || Ok(node.ops_after(before, one)?.pop())).await?;
+    Ok(found.filter(|op| op.position == position).map(|op| op.dot))
+}
+
+/// The state of one watch.
+struct WatchStream {
+    state: Arc<DataState>,
+    prefix: Arc<str>,
+    /// Up to where the log was read.
+    cursor: Cursor,
+    /// How many transferred states the node had installed when the watch began.
+    installations: u64,
+    /// When the last event was sent.
+    told: Instant,
+}
+
+impl WatchStream {
+    async fn run(mut self, events: EventSender) -> StreamEnd {
+        loop {
+            if let Err(ended) = self.go_on(&events).await {
+                return ended;
+            }
+        }
+    }
+
+    /// Waits for new ops and sends their events, or sends the cursor if nothing was sent for long.
+    async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
+        let DataState { node, options, watched_log, .. } = &*self.state;
+        let silent_until = self.told + options.watch_keep_alive;
+        let (position, prefix) = (self.cursor.position(), self.prefix.clone());
+        let view = tokio::select! {
+            biased;
+            advanced = node.advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
+            () = sleep_until(silent_until) => return self.tell(self.cursor_event(), events).await,
+        };
+        if view.installations != self.installations {
+            return Err(StreamEnd::Reset);
+        }
+        let began = Instant::now();
+        let read = watched_log.after(node, position, view.position, &prefix).await;
+        // The error was logged already.
+        let ChangeBatch { changes, end } = read.map_err(|_| StreamEnd::Failed)?.ok_or_else(|| self.lost())?;
+        let mut piece = Vec::new();
+        for event in changes.iter().filter_map(|change| change.event(&prefix)) {
+            piece.extend_from_slice(&event);
+            if piece.len() >= PIECE_BYTES {
+                self.tell(std::mem::take(&mut piece).into(), events).await?;
+            }
+        }
+        self.cursor = end;
+        if !piece.is_empty() {
+            self.tell(piece.into(), events).await?;
+        } else if silent_until <= Instant::now() {
+            self.tell(self.cursor_event(), events).await?;
+        }
+        if end.position() >= view.position {
+            sleep_until(began + GATHER).await;
+        }
+        Ok(())
+    }
+
+    /// Returns why the log no longer contains the next op.
+    fn lost(&self) -> StreamEnd {
+        // Only the installation of a state makes positions leap. Its view may not be published yet.
+        match self.state.node.log_start().saturating_sub(self.cursor.position()) {
+            LEAP.. => StreamEnd::Reset,
+            _ => StreamEnd::TooSlow,
+        }
+    }
+
+    fn cursor_event(&self) -> Bytes {
+        sse::event(EventName::Cursor, Some(&self.cursor), &json!({}))
+    }
+
+    async fn tell(&mut self, piece: Bytes, events: &EventSender) -> Result<(), StreamEnd> {
+        events.send(piece).await?;
+        self.told = Instant::now();
+        Ok(())
+    }
+}

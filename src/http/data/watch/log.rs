@@ -1,0 +1,203 @@
+//! Reads the log for all watches, and decodes the newest ops once for all of them.
+//!
+//! Watches near the end of the log share a bounded cache of decoded ops. If it does not reach far enough, one of them
+//! reads the next batch for all. A watch that is farther behind reads alone, and decodes only ops that may contain its
+//! prefix. Nothing is read before a watch asks for it.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use memchr::memmem;
+use tokio::sync::{Mutex, Semaphore};
+
+use super::change::LoggedChange;
+use super::cursor::Cursor;
+use crate::format;
+use crate::http::common::blocking::blocking;
+use crate::http::common::problem::{Kind, Problem};
+use crate::node::NodeHandle;
+use crate::storage::{BatchLimit, LogId, StoredOp};
+
+/// The size of one read.
+const BATCH: BatchLimit = BatchLimit { ops: 256, bytes: 256 << 10 };
+
+/// Limits of the cache: the number of ops, and their bytes in the log. The newest op stays whatever its size. The text
+/// of an op's event may be cached as well; it does not count.
+const RECENT_OPS: usize = 1024;
+const RECENT_BYTES: usize = 4 << 20;
+
+/// The next ops of the log.
+pub(super) struct ChangeBatch {
+    /// The ops that may concern the watch, in order.
+    pub(super) changes: Vec<Arc<LoggedChange>>,
+    /// Up to where the log was read.
+    pub(super) end: Cursor,
+}
+
+/// How many watches that are far behind may read at once. If all clients reconnect together, others must not suffer.
+const READERS: usize = 4;
+
+/// Reads the log for all watchers of a node.
+pub(crate) struct WatchedLog {
+    recent: RwLock<RecentChanges>,
+    /// Held by the watch that reads the next batch for all.
+    reading: Mutex<()>,
+    readers: Semaphore,
+}
+
+/// The cache of the newest ops, without a gap.
+#[derive(Default)]
+struct RecentChanges {
+    changes: VecDeque<Arc<LoggedChange>>,
+    bytes: usize,
+}
+
+impl Default for WatchedLog {
+    fn default() -> Self {
+        Self { recent: RwLock::default(), reading: Mutex::default(), readers: Semaphore::new(READERS) }
+    }
+}
+
+impl WatchedLog {
+    /// Returns the ops after `position` for a watch of `prefix`; `None` if the log no longer has them. `end` is a later
+    /// position that is visible.
+    pub(super) async fn after(
+        &self,
+        node: &NodeHandle,
+        position: u64,
+        end: u64,
+        prefix: &Arc<str>,
+    ) -> Result<Option<ChangeBatch>, Problem> {
+        if end - position > RECENT_OPS as u64 {
+            let _reader = self.readers.acquire().await;
+            return read_alone(node.clone(), position, prefix.clone()).await;
+        }
+        if let Some(batch) = self.recent_after(position) {
+            return Ok(Some(batch));
+        }
+        let _reading = self.reading.lock().await;
+        if let Some(batch) = self.recent_after(position) {
+            return Ok(Some(batch));
+        }
+        let node = node.clone();
+        let read = blocking(move || {
+            let log = node.log_id();
+            node.ops_after(position, BATCH)?.iter().map(|op| decode(log, op)).collect()
+        })
+        .await;
+        let changes: Vec<Arc<LoggedChange>> = read?;
+        self.recent.write().unwrap_or_else(PoisonError::into_inner).keep(&changes);
+        let end = changes.last().map(|last| last.cursor());
+        Ok(end.filter(|_| goes_on(position, changes[0].position())).map(|end| ChangeBatch { changes, end }))
+    }
+
+    fn recent_after(&self, position: u64) -> Option<ChangeBatch> {
+        let recent = self.recent.read().unwrap_or_else(PoisonError::into_inner);
+        let index = usize::try_from((position + 1).checked_sub(recent.changes.front()?.position())?).ok()?;
+        let wanted = index..recent.changes.len().min(index + BATCH.ops);
+        let changes: Vec<_> = recent.changes.get(index).map(|_| recent.changes.range(wanted).cloned().collect())?;
+        Some(ChangeBatch { end: changes.last()?.cursor(), changes })
+    }
+}
+
+impl RecentChanges {
+    /// Adds ops that continue the cache. Newer ops after a gap replace it; older ones are ignored. Keeps the newest.
+    fn keep(&mut self, changes: &[Arc<LoggedChange>]) {
+        let (Some(first), last) = (changes.first(), self.changes.back()) else { return };
+        match last.map(|last| last.position()) {
+            Some(last) if first.position() <= last => return,
+            Some(last) if goes_on(last, first.position()) => {}
+            _ => *self = Self::default(),
+        }
+        self.bytes += changes.iter().map(|change| change.bytes).sum::<usize>();
+        self.changes.extend(changes.iter().cloned());
+        while self.changes.len() > RECENT_OPS || (self.bytes > RECENT_BYTES && self.changes.len() > 1) {
+            self.bytes -= self.changes.pop_front().map_or(0, |oldest| oldest.bytes);
+        }
+    }
+}
+
+fn goes_on(position: u64, next: u64) -> bool {
+    next == position + 1
+}
+
+async fn read_alone(node: NodeHandle, position: u64, prefix: Arc<str>) -> Result<Option<ChangeBatch>, Problem> {
+    blocking(move || {
+        let ops = node.ops_after(position, BATCH)?;
+        let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return Ok(None) };
+        if !goes_on(position, first.position) {
+            return Ok(None);
+        }
+        let log = node.log_id();
+        let end = Cursor::Behind { position: last.position, dot: last.dot, log };
+        // An op's bytes contain its keys unchanged.
+        let prefix = memmem::Finder::new(prefix.as_bytes());
+        let concerned = ops.iter().filter(|op| prefix.find(&op.bytes).is_some());
+        let changes = concerned.map(|op| decode(log, op)).collect::<Result<_, _>>()?;
+        Ok(Some(ChangeBatch { changes, end }))
+    })
+    .await
+}
+
+fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
+    let StoredOp { position, dot, bytes } = stored;
+    let op = format::op::decode(bytes).map_err(|error| {
+        tracing::error!(%dot, %error, "an op of the log can't be read");
+        Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
+    })?;
+    Ok(Arc::new(LoggedChange::new(log, *position, op, bytes.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
+    use crate::replica::Op;
+
+    fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
+        let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);
+        let (hlc, entries) = (Hlc(7), Vec::new());
+        let op = Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None };
+        Arc::new(LoggedChange::new(LogId(7), position, op, bytes))
+    }
+
+    fn positions(recent: &RecentChanges) -> Vec<u64> {
+        recent.changes.iter().map(|change| change.position()).collect()
+    }
+
+    #[test]
+    fn the_newest_without_a_gap_are_kept() {
+        let mut recent = RecentChanges::default();
+        let steps: [(&[u64], &[u64]); 6] = [
+            (&[5, 6], &[5, 6]),
+            (&[7], &[5, 6, 7]),
+            (&[3, 4], &[5, 6, 7]),
+            (&[6, 7, 8], &[5, 6, 7]),
+            (&[], &[5, 6, 7]),
+            (&[20, 21], &[20, 21]),
+        ];
+        for (added, kept) in steps {
+            recent.keep(&added.iter().map(|position| change(*position, 1)).collect::<Vec<_>>());
+            assert_eq!(positions(&recent), kept, "after {added:?}");
+        }
+        assert_eq!(recent.bytes, 2);
+    }
+
+    #[test]
+    fn what_is_kept_is_bounded() {
+        let mut recent = RecentChanges::default();
+        for position in 1..3 * RECENT_OPS as u64 {
+            recent.keep(&[change(position, 10)]);
+            assert!(recent.changes.len() <= RECENT_OPS);
+        }
+        assert_eq!(recent.bytes, 10 * RECENT_OPS);
+        let last = 3 * RECENT_OPS as u64;
+        for position in last..last + 9 {
+            recent.keep(&[change(position, RECENT_BYTES / 2 + 1)]);
+            assert!(recent.bytes <= RECENT_BYTES + RECENT_BYTES / 2);
+        }
+        assert_eq!(positions(&recent), [last + 8]);
+        recent.keep(&[change(last + 9, 2 * RECENT_BYTES)]);
+        assert_eq!(positions(&recent), [last + 9], "the last one in any case");
+    }
+}
