@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use super::connection::{PeerConnection, PeerReply};
 use super::failure::PushFailure;
-use super::{HELLO_CALL, guard};
 use crate::causality::NodeId;
 use crate::security::auth::{self, Challenge, Digest, Keyring, RejectReason, RequestSigner, SharedKeyring, SignedCall};
+use crate::security::guard::{self, HELLO_CALL};
 
 /// Digests of larger bodies are not computed on the threads that serve requests.
 const MAX_DIGESTED_INLINE_BYTES: usize = 256 << 10;

@@ -16,7 +16,6 @@ mod calls;
 mod connection;
 mod connector;
 mod failure;
-mod guard;
 mod questions;
 mod receiver;
 mod resolver;
@@ -34,7 +33,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-pub use guard::GuardMetrics;
+pub use crate::security::guard::{GuardMetrics, HELLO_CALL};
 pub use receiver::{EndpointOptions, router};
 
 use crate::node::{NodeHandle, Observer, PeerQuestion};
@@ -55,9 +54,6 @@ pub const TRANSFER_CALL: &str = "/replication/v1/state";
 
 /// The path of the call that asks for a node report.
 pub const FACTS_CALL: &str = "/replication/v1/facts";
-
-/// The path of the call that asks for the challenge of signed requests.
-pub const HELLO_CALL: &str = "/replication/v1/hello";
 
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]

@@ -16,7 +16,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 use tokio::time::timeout;
 
-use super::guard::{self, GuardMetrics, PeerGuard};
 use super::questions::{self, QuestionQueue};
 use super::versions::VersionRefusals;
 use super::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
@@ -25,6 +24,7 @@ use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
 use crate::replica::Rejection;
 use crate::security::auth::SharedKeyring;
+use crate::security::guard::{self, GuardMetrics, PeerGuard};
 
 /// The largest push. It is twice the largest op that any configuration allows: every op that a client could write must
 /// get through.

@@ -2,5 +2,6 @@
 //! message, log line or trace shows what such a file contains.
 
 pub mod auth;
+pub mod guard;
 pub mod secrets;
 pub mod tls;

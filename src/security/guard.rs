@@ -22,10 +22,12 @@ use futures_util::stream;
 use prometheus::{IntCounter, IntCounterVec, Registry, register_int_counter_vec_with_registry};
 use tokio::time::Instant;
 
-use super::HELLO_CALL;
-use crate::security::auth::{
+use super::auth::{
     self, Challenge, RejectReason, RejectedRequest, RequestVerifier, SharedKeyring, VerifiedHead, VerifiedRequest,
 };
+
+/// The path of the call that asks for the challenge of signed requests.
+pub const HELLO_CALL: &str = "/replication/v1/hello";
 
 /// After a refusal is logged, the same node and reason are not logged again for this long.
 const QUIET: Duration = Duration::from_secs(600);
@@ -38,7 +40,7 @@ const SCHEME: &str = "Causeway-Peer reason=";
 
 /// Guards the calls of one node. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct PeerGuard(Arc<GuardInner>);
+pub(crate) struct PeerGuard(Arc<GuardInner>);
 
 struct GuardInner {
     gate: RequestVerifier,
@@ -78,7 +80,7 @@ impl Default for GuardMetrics {
 
 impl PeerGuard {
     /// `boot` are random bits of this process.
-    pub(super) fn new(keys: SharedKeyring, boot: u64, metrics: GuardMetrics) -> Self {
+    pub(crate) fn new(keys: SharedKeyring, boot: u64, metrics: GuardMetrics) -> Self {
         Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), metrics, logged: Mutex::default() }))
     }
 
@@ -132,7 +134,7 @@ fn wanted(reason: &'static str) -> HeaderValue {
 }
 
 /// The reason in a guard's `WWW-Authenticate` header.
-pub(super) fn reason_of(wanted: &str) -> Option<&str> {
+pub(crate) fn reason_of(wanted: &str) -> Option<&str> {
     wanted.strip_prefix(SCHEME)
 }
 
@@ -148,7 +150,7 @@ fn as_problem(status: StatusCode, problem: impl Into<Body>) -> Response {
 }
 
 /// Passes a request on or refuses it, and signs the answer.
-pub(super) async fn guard(State(guard): State<PeerGuard>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn guard(State(guard): State<PeerGuard>, mut request: Request, next: Next) -> Response {
     if request.headers().contains_key(ORIGIN) {
         return from_a_page();
     }
@@ -210,6 +212,6 @@ async fn signed(from: &VerifiedHead, response: Response) -> Response {
     Response::from_parts(parts, Body::from(body))
 }
 
-pub(super) async fn hello(challenge: Option<Extension<Challenge>>) -> Result<String, StatusCode> {
+pub(crate) async fn hello(challenge: Option<Extension<Challenge>>) -> Result<String, StatusCode> {
     challenge.map(|Extension(challenge)| challenge.to_string()).ok_or(StatusCode::NOT_FOUND)
 }
