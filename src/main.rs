@@ -156,7 +156,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     tokio::spawn(metrics::clock::watch(metrics));
     let listeners = bind(&config).await?;
     let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
-    let (orders, questions) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.questions));
+    let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
     // The tasks in the sets below (`_watching`, `_senders` and others) stop when this function drops the sets, or with
     // the node.
     let state_bytes_per_second = NonZero::new(config.replication.state_bytes_per_second);
@@ -166,7 +166,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
     let options =
         SenderOptions { state_bytes_per_second, keys: keys.clone(), tls: tls.clone(), ..SenderOptions::default() };
-    let _senders = replication::spawn(urls, orders, questions, running.handle.clone(), observer, options);
+    let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     let (stop, _) = watch::channel(false);
     let workers = Workers::start(available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);

@@ -1,14 +1,14 @@
 //! The disk reserve: free space that writes must leave. A write that would use it is refused before anything is staged,
 //! because a commit that finds no space makes the node read-only.
 //!
-//! Promises: threads that take space ask the disk, at most once in [`LOOK_EVERY_MS`], and never wait for each other.
+//! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each other.
 //! Bytes that were admitted since then, or had not reached the disk at that time, are subtracted from its answer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// How long the disk's answer is used, in milliseconds.
-const LOOK_EVERY_MS: u64 = 200;
+const CHECK_INTERVAL_MS: u64 = 200;
 
 /// The write would use the disk reserve; there may be more space later. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(super) struct DiskReserve {
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
     started: Instant,
     /// When to ask the disk again, in milliseconds since `started`.
-    next_look: AtomicU64,
+    next_check: AtomicU64,
     /// Free bytes, less those admitted since the disk was asked.
     free: AtomicU64,
 }
@@ -35,17 +35,17 @@ pub(super) struct DiskReserve {
 impl DiskReserve {
     /// Keeps `min_free` bytes free. With 0, it admits everything and never asks the disk.
     pub(super) fn new(min_free: u64, ask: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let room = Self {
+        let reserve = Self {
             min_free,
             ask: Box::new(ask),
             started: Instant::now(),
-            next_look: AtomicU64::new(0),
+            next_check: AtomicU64::new(0),
             free: AtomicU64::new(0),
         };
         if min_free > 0 {
-            room.look(0, 0);
+            reserve.check(0, 0);
         }
-        room
+        reserve
     }
 
     pub(super) fn min_free(&self) -> u64 {
@@ -61,17 +61,17 @@ impl DiskReserve {
     }
 
     fn take_at(&self, now: u64, bytes: usize, waiting: usize) -> Result<(), DiskReserveReached> {
-        self.look(now, waiting);
+        self.check(now, waiting);
         let left = |free: u64| free.checked_sub(bytes as u64).filter(|left| *left >= self.min_free);
         let taken = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
         taken.map(drop).map_err(|free| DiskReserveReached { free, min_free: self.min_free })
     }
 
     /// Asks the disk if its last answer is too old.
-    fn look(&self, now: u64, waiting: usize) {
-        let due = self.next_look.load(Ordering::Relaxed);
-        let next = now + LOOK_EVERY_MS;
-        let is_mine = || self.next_look.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+    fn check(&self, now: u64, waiting: usize) {
+        let due = self.next_check.load(Ordering::Relaxed);
+        let next = now + CHECK_INTERVAL_MS;
+        let is_mine = || self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
         if due <= now && is_mine() {
             self.free.store((self.ask)().saturating_sub(waiting as u64), Ordering::Relaxed);
         }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     /// A reserve of 100 bytes, the disk's answer, and how often the disk was asked.
-    fn room(free: u64) -> (DiskReserve, Arc<AtomicU64>, Arc<AtomicU64>) {
+    fn reserve(free: u64) -> (DiskReserve, Arc<AtomicU64>, Arc<AtomicU64>) {
         let (free, asked) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
         let (disk, count) = (free.clone(), asked.clone());
         let ask = move || {
@@ -97,44 +97,44 @@ mod tests {
 
     #[test]
     fn what_has_to_stay_free_stays_free_whatever_is_let_in_between_two_looks() {
-        let (room, ..) = room(130);
+        let (reserve, ..) = reserve(130);
         assert_eq!(
-            room.take_at(1, 31, 0),
+            reserve.take_at(1, 31, 0),
             Err(DiskReserveReached { free: 130, min_free: 100 }),
             "too large for what is left"
         );
-        assert_eq!(room.take_at(1, 20, 0), Ok(()));
-        assert_eq!(room.take_at(2, 11, 20), Err(DiskReserveReached { free: 110, min_free: 100 }));
-        assert_eq!(room.take_at(2, 10, 20), Ok(()));
-        assert_eq!(room.take_at(2, 0, 30), Ok(()), "just as much is left as has to be");
-        assert_eq!(room.take_at(2, 1, 30), Err(DiskReserveReached { free: 100, min_free: 100 }));
+        assert_eq!(reserve.take_at(1, 20, 0), Ok(()));
+        assert_eq!(reserve.take_at(2, 11, 20), Err(DiskReserveReached { free: 110, min_free: 100 }));
+        assert_eq!(reserve.take_at(2, 10, 20), Ok(()));
+        assert_eq!(reserve.take_at(2, 0, 30), Ok(()), "just as much is left as has to be");
+        assert_eq!(reserve.take_at(2, 1, 30), Err(DiskReserveReached { free: 100, min_free: 100 }));
     }
 
     #[test]
     fn what_waits_for_the_disk_when_it_is_asked_counts_as_written() {
-        let (room, ..) = room(130);
-        assert_eq!(room.take_at(LOOK_EVERY_MS, 10, 25), Err(DiskReserveReached { free: 105, min_free: 100 }));
-        assert_eq!(room.take_at(LOOK_EVERY_MS, 5, 25), Ok(()));
+        let (reserve, ..) = reserve(130);
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 10, 25), Err(DiskReserveReached { free: 105, min_free: 100 }));
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 5, 25), Ok(()));
     }
 
     #[test]
     fn it_heals_when_the_disk_has_room_again_and_the_disk_is_not_asked_more_often_than_it_is_good_for() {
-        let (room, free, asked) = room(99);
-        assert!(room.take_at(0, 0, 0).is_err());
+        let (reserve, free, asked) = reserve(99);
+        assert!(reserve.take_at(0, 0, 0).is_err());
         free.store(1_000, Ordering::Relaxed);
-        assert!(room.take_at(LOOK_EVERY_MS - 1, 1, 0).is_err());
+        assert!(reserve.take_at(CHECK_INTERVAL_MS - 1, 1, 0).is_err());
         assert_eq!(asked.load(Ordering::Relaxed), 1);
-        assert_eq!(room.take_at(LOOK_EVERY_MS, 1, 0), Ok(()));
-        assert_eq!(room.take_at(LOOK_EVERY_MS, 1, 0), Ok(()));
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, 0), Ok(()));
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, 0), Ok(()));
         assert_eq!(asked.load(Ordering::Relaxed), 2);
         free.store(0, Ordering::Relaxed);
-        assert!(room.take_at(2 * LOOK_EVERY_MS, 0, 0).is_err());
+        assert!(reserve.take_at(2 * CHECK_INTERVAL_MS, 0, 0).is_err());
     }
 
     #[test]
     fn nothing_has_to_stay_free_when_that_is_what_is_wanted() {
-        let room = DiskReserve::new(0, || panic!("it is never asked"));
-        assert_eq!(room.take(usize::MAX, 0), Ok(()));
-        assert_eq!(room.take(usize::MAX, usize::MAX), Ok(()));
+        let reserve = DiskReserve::new(0, || panic!("it is never asked"));
+        assert_eq!(reserve.take(usize::MAX, 0), Ok(()));
+        assert_eq!(reserve.take(usize::MAX, usize::MAX), Ok(()));
     }
 }

@@ -134,7 +134,7 @@ impl NodeHandle {
             address: self.members().addresses.get(index).cloned().unwrap_or_default(),
             ops: link.vector.as_ref().map(|_| lacks.iter().map(OpRange::count).sum()),
             away_since: link.away_since,
-            why: link.away_since.and_then(|_| self.trouble(LinkId(index))),
+            why: link.away_since.and_then(|_| self.failure(LinkId(index))),
         }
     }
 }

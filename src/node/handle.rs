@@ -45,7 +45,7 @@ pub(super) struct HandleShared {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
-    pub(super) room: DiskReserve,
+    pub(super) disk_reserve: DiskReserve,
     pub(super) gate: Arc<WriteGate>,
     pub(super) history: Arc<History>,
     pub(super) peers: PeerReports,
@@ -61,7 +61,7 @@ pub enum SubmitError {
     Draining(#[from] Draining),
     /// The write would use the disk reserve.
     #[error(transparent)]
-    NoRoom(#[from] DiskReserveReached),
+    DiskFull(#[from] DiskReserveReached),
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
     #[error(transparent)]
@@ -75,7 +75,7 @@ pub enum SubmitError {
 pub enum PushError {
     /// Its ops would use the disk reserve.
     #[error(transparent)]
-    NoRoom(#[from] DiskReserveReached),
+    DiskFull(#[from] DiskReserveReached),
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
     #[error(transparent)]
@@ -107,7 +107,7 @@ impl NodeHandle {
         let bytes = write.entries.iter().map(|(key, value)| size(key, value.as_ref())).sum();
         let permit = self.reserve(bytes)?;
         let under_way = Some(self.shared.gate.enter()?);
-        self.take_room(bytes)?;
+        self.take_disk_space(bytes)?;
         let (reply, outcome) = ReplySender::here();
         self.shared
             .commands
@@ -123,7 +123,7 @@ impl NodeHandle {
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
-            self.take_room(bytes)?;
+            self.take_disk_space(bytes)?;
         }
         let (reply, outcome) = ReplySender::here();
         let waiting = AdmittedRequest { reply, permit, under_way: None };
@@ -177,11 +177,11 @@ impl NodeHandle {
 
     /// Checks whether the disk has space for writes.
     pub fn has_room(&self) -> Result<(), DiskReserveReached> {
-        self.take_room(0)
+        self.take_disk_space(0)
     }
 
-    pub(super) fn take_room(&self, bytes: usize) -> Result<(), DiskReserveReached> {
-        self.shared.room.take(bytes, self.shared.writes.bytes() + self.shared.pushes.bytes())
+    pub(super) fn take_disk_space(&self, bytes: usize) -> Result<(), DiskReserveReached> {
+        self.shared.disk_reserve.take(bytes, self.shared.writes.bytes() + self.shared.pushes.bytes())
     }
 
     /// What the replica knew at its last commit or message.

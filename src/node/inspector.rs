@@ -94,17 +94,17 @@ impl Inspector {
 
     /// The disk reserve in bytes; 0 if there is none.
     pub fn min_free_bytes(&self) -> u64 {
-        self.node.shared.room.min_free()
+        self.node.shared.disk_reserve.min_free()
     }
 
     /// This node's report on itself, and on the write `about`, if any. May read from the disk.
-    pub fn facts(&self, about: Option<Dot>) -> Result<NodeReport, StorageError> {
+    pub fn report(&self, about: Option<Dot>) -> Result<NodeReport, StorageError> {
         let status = self.status();
         let view = &*status.view;
         let Damage { keys, log, .. } = self.damage();
         let links = (0..view.links.len()).map(|index| {
             let state_transfer = status.sending.get(index).copied().flatten().map(TransferReport::from);
-            Ok(LinkReport { state_transfer, ..self.link_facts(view, index)? })
+            Ok(LinkReport { state_transfer, ..self.link_report(view, index)? })
         });
         Ok(NodeReport {
             node: self.node.members().own.0,
@@ -124,12 +124,12 @@ impl Inspector {
             catching_up: status.incoming.map(TransferReport::from),
             log_ops: Some(self.log_size()?.ops),
             duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
-            members: Some(self.member_facts(view)),
+            members: Some(self.members_report(view)),
             damage: (keys || log).then_some(DamageReport { keys, log }),
         })
     }
 
-    fn member_facts(&self, view: &View) -> MembersReport {
+    fn members_report(&self, view: &View) -> MembersReport {
         let unknown = view.unknown_members.iter();
         MembersReport {
             removed: self.node.members().removed.iter().map(|node| node.0).collect(),
@@ -153,11 +153,11 @@ impl Inspector {
         Ok(self.node.ops(&[range], BatchLimit { ops: 1, bytes: 1 })?.into_iter().next())
     }
 
-    fn link_facts(&self, view: &View, index: usize) -> Result<LinkReport, StorageError> {
+    fn link_report(&self, view: &View, index: usize) -> Result<LinkReport, StorageError> {
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
-        let trouble = link.away_since.and_then(|_| self.node.trouble(LinkId(index)));
-        let why = trouble.or_else(|| not_understood(view, link, &lacks));
+        let failure = link.away_since.and_then(|_| self.node.failure(LinkId(index)));
+        let why = failure.or_else(|| not_understood(view, link, &lacks));
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
             address: self.node.members().addresses.get(index).cloned().unwrap_or_default(),

@@ -37,7 +37,7 @@ pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
 pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
-pub use peer_reports::{PeerQuestion, PeerReport};
+pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};

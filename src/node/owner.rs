@@ -15,7 +15,7 @@ use super::observer::Observer;
 use super::replies::ReplyBatches;
 use super::state_transfer::TransferProgress;
 use super::state_transfer::TransferReceiver;
-use super::trimming::{LOOK_EVERY, Trimming};
+use super::trimming::{CHECK_INTERVAL, Trimming};
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
@@ -74,8 +74,8 @@ impl Owner {
     pub(super) fn run(mut self) {
         while !self.waiting.stopping || self.waiting.committing || !self.waiting.staged.is_empty() {
             // Even without commands, the owner checks the log and the store for damage.
-            let tick = self.next_tick().map_or(LOOK_EVERY, |at| at.saturating_duration_since(Instant::now()));
-            let first = match self.inbox.recv_timeout(tick.min(LOOK_EVERY)) {
+            let tick = self.next_tick().map_or(CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now()));
+            let first = match self.inbox.recv_timeout(tick.min(CHECK_INTERVAL)) {
                 Ok(command) => Some(command),
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,

@@ -18,32 +18,32 @@ use crate::storage::StorageError;
 /// A peer is not asked again within this time, and this node's own report is used again.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// How many questions to one peer may wait. Further ones get no answer.
-pub(super) const MAX_QUESTIONS: usize = 16;
+/// How many requests to one peer may wait. Further ones get no answer.
+pub(super) const MAX_REPORT_REQUESTS: usize = 16;
 
-/// A question to a peer. The module `replication` sends it.
-pub struct PeerQuestion {
-    pub question: ReportRequest,
+/// A request to a peer. The module `replication` sends it.
+pub struct PendingReport {
+    pub request: ReportRequest,
     reply: oneshot::Sender<NodeReport>,
 }
 
-impl PeerQuestion {
+impl PendingReport {
     /// Whether somebody still waits for the answer.
     pub fn is_wanted(&self) -> bool {
         !self.reply.is_closed()
     }
 
-    /// Passes on the answer. If there is none, drop the question.
-    pub fn answer(self, facts: NodeReport) {
+    /// Passes on the answer. If there is none, drop the request.
+    pub fn answer(self, content: NodeReport) {
         // The requester may have stopped waiting.
-        let _ = self.reply.send(facts);
+        let _ = self.reply.send(content);
     }
 }
 
 /// A peer's report on itself.
 #[derive(Clone)]
 pub struct PeerReport {
-    pub facts: Arc<NodeReport>,
+    pub content: Arc<NodeReport>,
     pub at: Instant,
 }
 
@@ -56,24 +56,29 @@ struct PeerSlot {
 
 /// This node's last report on itself, and which peers were away then.
 struct OwnReport {
-    facts: Arc<NodeReport>,
+    content: Arc<NodeReport>,
     at: Instant,
     away: Vec<bool>,
 }
 
 /// The last reports: the peers' in the configured order, and this node's own.
 pub(super) struct PeerReports {
-    questions: Vec<mpsc::Sender<PeerQuestion>>,
+    report_requests: Vec<mpsc::Sender<PendingReport>>,
     slots: Mutex<Vec<PeerSlot>>,
     own: Mutex<Option<OwnReport>>,
     /// Why the last attempt to reach each peer failed, in a sentence.
-    troubles: Vec<Mutex<Option<String>>>,
+    failures: Vec<Mutex<Option<String>>>,
 }
 
 impl PeerReports {
-    pub(super) fn new(questions: Vec<mpsc::Sender<PeerQuestion>>) -> Self {
-        let slots = Mutex::new(vec![PeerSlot::default(); questions.len()]);
-        Self { troubles: questions.iter().map(|_| Mutex::default()).collect(), questions, slots, own: Mutex::default() }
+    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>) -> Self {
+        let slots = Mutex::new(vec![PeerSlot::default(); report_requests.len()]);
+        Self {
+            failures: report_requests.iter().map(|_| Mutex::default()).collect(),
+            report_requests,
+            slots,
+            own: Mutex::default(),
+        }
     }
 
     fn slots(&self) -> MutexGuard<'_, Vec<PeerSlot>> {
@@ -93,18 +98,18 @@ impl PeerSlot {
 }
 
 impl Inspector {
-    /// Like [`Self::facts`] without a write, for frequent calls. The report may be a moment old, unless a peer was lost
+    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was lost
     /// or came back.
-    pub fn recent_facts(&self) -> Result<Arc<NodeReport>, StorageError> {
+    pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
         let mut own = lock(&self.node.shared.peers.own);
         if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.away == away) {
-            return Ok(last.facts.clone());
+            return Ok(last.content.clone());
         }
         // Callers that come meanwhile wait for the lock, and share this report.
-        let facts = Arc::new(self.facts(None)?);
-        *own = Some(OwnReport { facts: facts.clone(), at: Instant::now(), away });
-        Ok(facts)
+        let content = Arc::new(self.report(None)?);
+        *own = Some(OwnReport { content: content.clone(), at: Instant::now(), away });
+        Ok(content)
     }
 
     /// The program version in a peer's last report.
@@ -112,11 +117,11 @@ impl Inspector {
         let node = self.node.view().links.get(link.0)?.node?;
         let report = self.node.shared.peers.slots().get(link.0)?.report.clone()?;
         // Another node may have had this address when it reported.
-        (report.facts.node == node.0).then(|| report.facts.version.clone())
+        (report.content.node == node.0).then(|| report.content.version.clone())
     }
 
     /// Asks all peers for their reports and waits at most `wait`. Returns the last report of each, in the configured
-    /// order. A question `about` a write is always sent; others are not if the last one is recent.
+    /// order. A request `about` a write is always sent; others are not if the last one is recent.
     pub async fn ask(&self, about: Option<Dot>, wait: Duration) -> Vec<Option<PeerReport>> {
         let view = self.node.view();
         let asked = view.links.iter().enumerate().map(|(index, link)| async move {
@@ -125,16 +130,16 @@ impl Inspector {
             }
             let (reply, answer) = oneshot::channel();
             let cluster = self.node.members().cluster.to_string();
-            let question = ReportRequest {
+            let request = ReportRequest {
                 cluster,
                 to: link.node.map(|node| node.0),
                 about,
                 from: Some(self.node.members().own.0),
             };
-            // There is no answer if too many questions wait, or if no task sends them.
-            self.node.shared.peers.questions[index].try_send(PeerQuestion { question, reply }).ok()?;
-            let facts = timeout(wait, answer).await.ok()?.ok()?;
-            let report = PeerReport { facts: Arc::new(facts), at: Instant::now() };
+            // There is no answer if too many requests wait, or if no task sends them.
+            self.node.shared.peers.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
+            let content = timeout(wait, answer).await.ok()?.ok()?;
+            let report = PeerReport { content: Arc::new(content), at: Instant::now() };
             self.node.shared.peers.slots()[index].report = Some(report.clone());
             Some(report)
         });
@@ -151,13 +156,13 @@ impl Inspector {
 
 impl NodeHandle {
     /// Records why the last attempt to reach a peer failed, in a sentence; `None` if it succeeded.
-    pub fn tried(&self, link: LinkId, trouble: Option<String>) {
-        if let Some(slot) = self.shared.peers.troubles.get(link.0) {
-            *lock(slot) = trouble;
+    pub fn tried(&self, link: LinkId, failure: Option<String>) {
+        if let Some(slot) = self.shared.peers.failures.get(link.0) {
+            *lock(slot) = failure;
         }
     }
 
-    pub(super) fn trouble(&self, link: LinkId) -> Option<String> {
-        lock(self.shared.peers.troubles.get(link.0)?).clone()
+    pub(super) fn failure(&self, link: LinkId) -> Option<String> {
+        lock(self.shared.peers.failures.get(link.0)?).clone()
     }
 }

@@ -16,7 +16,7 @@ use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
 use super::history::History;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
-use super::peer_reports::{MAX_QUESTIONS, PeerQuestion, PeerReports};
+use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
 use super::state_transfer::TransferReceiver;
 use super::state_transfer::Transfers;
 use super::trimming::Trimming;
@@ -44,8 +44,8 @@ pub struct RunningNode {
     /// What to send to each peer, in the order of `ReplicaOptions::peers`. A peer has one order at a time, which must
     /// end with a call of `NodeHandle::answered`, `chunk_answered` or `send_failed`.
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
-    /// Questions to each peer, in the same order. Answer each, or drop it if there is no answer.
-    pub questions: Vec<mpsc::Receiver<PeerQuestion>>,
+    /// Report requests to each peer, in the same order. Answer each, or drop it if there is no answer.
+    pub report_requests: Vec<mpsc::Receiver<PendingReport>>,
     /// Resolves when the owner thread has ended, for whatever reason.
     pub ended: oneshot::Receiver<()>,
     owner: JoinHandle<()>,
@@ -71,9 +71,10 @@ pub fn start(
 ) -> io::Result<RunningNode> {
     let NodeOptions { replica: replica_options, seed, admission, addresses, min_free_bytes, max_log_bytes } = options;
     let members = members(&replica_options, addresses);
-    let (question_senders, questions) = replica_options.peers.iter().map(|_| mpsc::channel(MAX_QUESTIONS)).unzip();
+    let (request_senders, report_requests) =
+        replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
     let history = Arc::new(History::behind(recovered.checkpoint.position));
-    let peers = PeerReports::new(question_senders);
+    let peers = PeerReports::new(request_senders);
     let (order_senders, orders): (_, Vec<_>) = replica_options.peers.iter().map(|_| mpsc::channel(1)).unzip();
     let replica = Replica::new(replica_options, seed, recovered);
     let first_view = replica.view();
@@ -109,7 +110,7 @@ pub fn start(
     let owner = spawn(owner, committer, ended_sender)?;
     let disk = storage.clone();
     // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
-    let room = DiskReserve::new(min_free_bytes, move || disk.disk_space().map_or(u64::MAX, |space| space.free));
+    let disk_reserve = DiskReserve::new(min_free_bytes, move || disk.disk_space().map_or(u64::MAX, |space| space.free));
     let handle = NodeHandle {
         shared: Arc::new(HandleShared {
             members,
@@ -118,7 +119,7 @@ pub fn start(
             storage,
             writes: Admission::new(admission),
             pushes: Admission::new(admission),
-            room,
+            disk_reserve,
             gate: Arc::default(),
             history,
             transfers,
@@ -127,7 +128,7 @@ pub fn start(
             started: wall_now(),
         }),
     };
-    Ok(RunningNode { handle, orders, questions, ended, owner })
+    Ok(RunningNode { handle, orders, report_requests, ended, owner })
 }
 
 fn members(options: &ReplicaOptions, addresses: Vec<String>) -> ConfiguredMembers {

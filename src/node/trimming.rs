@@ -12,13 +12,13 @@ use crate::storage::LogRun;
 const KEEP_MS: u64 = 10 * 60 * 1_000;
 const KEEP_BYTES: u64 = 64 << 20;
 
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Trimming {
     max_bytes: u64,
     /// Whether ops that a peer lacks stay even beyond the size limit.
     keeps: bool,
-    next_look: Instant,
+    next_check: Instant,
     /// Whether the last trim failed.
     failed: bool,
 }
@@ -26,7 +26,7 @@ pub(super) struct Trimming {
 impl Trimming {
     /// For a log of about `max_bytes` at most.
     pub(super) fn new(max_bytes: u64) -> Self {
-        Self { max_bytes, keeps: false, next_look: Instant::now(), failed: false }
+        Self { max_bytes, keeps: false, next_check: Instant::now(), failed: false }
     }
 
     /// Sets whether ops that a peer lacks stay even beyond the size limit. If keys are damaged, only the log may have
@@ -38,9 +38,9 @@ impl Trimming {
     /// Whether it is time to decide.
     pub(super) fn is_due(&mut self) -> bool {
         let now = Instant::now();
-        let is_due = self.next_look <= now;
+        let is_due = self.next_check <= now;
         if is_due {
-            self.next_look = now + LOOK_EVERY;
+            self.next_check = now + CHECK_INTERVAL;
         }
         is_due
     }

@@ -2,7 +2,7 @@
 //!
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
 //! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer, and
-//! `POST /replication/v1/facts` ([`FACTS_CALL`]) returns the node report. If the cluster has a secret, calls are signed
+//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report. If the cluster has a secret, calls are signed
 //! ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that signatures
 //! need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at a time, and
 //! reports how each went. docs/protocol.md describes the messages.
@@ -16,8 +16,8 @@ mod calls;
 mod connection;
 mod connector;
 mod failure;
-mod questions;
 mod receiver;
+mod reports;
 mod resolver;
 mod sender;
 mod state_transfer;
@@ -36,7 +36,7 @@ use tokio::task::JoinSet;
 pub use crate::security::guard::{GuardMetrics, HELLO_CALL};
 pub use receiver::{EndpointOptions, router};
 
-use crate::node::{NodeHandle, Observer, PeerQuestion};
+use crate::node::{NodeHandle, Observer, PendingReport};
 use crate::replica::{LinkId, SendOrder};
 use crate::security::auth::SharedKeyring;
 use crate::security::tls::ActiveTls;
@@ -53,7 +53,7 @@ pub const CALL: &str = "/replication/v1/push";
 pub const TRANSFER_CALL: &str = "/replication/v1/state";
 
 /// The path of the call that asks for a node report.
-pub const FACTS_CALL: &str = "/replication/v1/facts";
+pub const REPORT_CALL: &str = "/replication/v1/facts";
 
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
@@ -95,12 +95,12 @@ impl Default for SenderOptions {
 }
 
 /// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
-/// `questions` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender ends
+/// `report_requests` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender ends
 /// when its node does; dropping the set ends all at once.
 pub fn spawn(
     urls: Vec<String>,
     orders: Vec<mpsc::Receiver<SendOrder>>,
-    questions: Vec<mpsc::Receiver<PeerQuestion>>,
+    report_requests: Vec<mpsc::Receiver<PendingReport>>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
     options: SenderOptions,
@@ -108,9 +108,9 @@ pub fn spawn(
     let connector = Connector::new(options.connect_timeout, options.tls.clone());
     let calls = || PeerCalls::new(options.keys.clone(), handle.members().own);
     let mut senders = JoinSet::new();
-    senders.spawn(questions::stay_told(handle.clone()));
-    for (url, questions) in urls.iter().zip(questions) {
-        senders.spawn(questions::ask(url.clone(), questions, calls(), connector.clone()));
+    senders.spawn(reports::refresh_regularly(handle.clone()));
+    for (url, report_requests) in urls.iter().zip(report_requests) {
+        senders.spawn(reports::ask(url.clone(), report_requests, calls(), connector.clone()));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
         let transport = Transport::new(&url, &options, calls(), connector.clone());

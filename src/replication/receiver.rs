@@ -16,9 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 use tokio::time::timeout;
 
-use super::questions::{self, QuestionQueue};
+use super::reports::{self, ReportEndpoint};
 use super::versions::VersionRefusals;
-use super::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
+use super::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
 use crate::format::state;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
@@ -66,9 +66,9 @@ pub struct EndpointOptions {
 /// The routes of the replication endpoint.
 pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
     let room = Arc::new(Semaphore::new(MAX_ALL_BYTES / ROOM_UNIT_BYTES));
-    let facts = Router::new().route(FACTS_CALL, post(questions::answer)).with_state(QuestionQueue::new(node.clone()));
+    let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(facts);
+    let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(report);
     let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
@@ -76,14 +76,14 @@ pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Response {
     match endpoint.take(request).await {
-        Ok(answer) => (ours(), answer).into_response(),
+        Ok(answer) => (content_type(), answer).into_response(),
         Err(refusal) => refusal.into_response(),
     }
 }
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Response {
     match endpoint.take_chunk(request).await {
-        Ok(answer) => (ours(), answer).into_response(),
+        Ok(answer) => (content_type(), answer).into_response(),
         Err(refusal) => refusal.into_response(),
     }
 }
@@ -140,7 +140,7 @@ impl From<PushError> for PushRefusal {
     fn from(error: PushError) -> Self {
         match error {
             PushError::Rejected(rejection) => Self::Rejected(rejection),
-            PushError::NoRoom(_) | PushError::Overloaded(_) | PushError::Stopping => Self::Busy(error.to_string()),
+            PushError::DiskFull(_) | PushError::Overloaded(_) | PushError::Stopping => Self::Busy(error.to_string()),
         }
     }
 }
@@ -149,7 +149,7 @@ impl IntoResponse for PushRefusal {
     fn into_response(self) -> Response {
         let mut response = match &self {
             Self::Rejected(rejection) => {
-                (status(rejection), ours(), message::encode_rejection(rejection)).into_response()
+                (status(rejection), content_type(), message::encode_rejection(rejection)).into_response()
             }
             Self::Busy(why) => (StatusCode::SERVICE_UNAVAILABLE, why.clone()).into_response(),
             Self::Bad(status, why) => (*status, why.clone()).into_response(),
@@ -171,7 +171,7 @@ fn status(rejection: &Rejection) -> StatusCode {
     }
 }
 
-fn ours() -> [(axum::http::HeaderName, &'static str); 1] {
+fn content_type() -> [(axum::http::HeaderName, &'static str); 1] {
     [(CONTENT_TYPE, message::CONTENT_TYPE)]
 }
 

@@ -91,7 +91,7 @@ impl Sender {
         }
         match order.push.to {
             // A peer that said what it lacks also said its id.
-            Some(peer) if order.state && self.waits_its_turn().await => self.chunk(peer, order).await,
+            Some(peer) if order.state && self.wait_for_turn().await => self.chunk(peer, order).await,
             _ => self.push(order).await,
         }
     }
@@ -104,7 +104,7 @@ impl Sender {
     }
 
     /// Waits until the next chunk may be sent, but not for long. Returns `false` if it still may not.
-    async fn waits_its_turn(&self) -> bool {
+    async fn wait_for_turn(&self) -> bool {
         let (until, is_turn) = self.pace.turn(Instant::now());
         sleep_until(until).await;
         is_turn
@@ -127,7 +127,7 @@ impl Sender {
                 (about, ops.iter().map(|range| range.origin.dot(range.last)).collect(), outcome)
             }
         };
-        self.tell(expected, about, outcome.as_ref(), span);
+        self.record_attempt(expected, about, outcome.as_ref(), span);
         match outcome {
             Ok(answer) => self.handle.answered(self.link, carried, answer),
             Err(failure) => self.handle.send_failed(self.link, failure.rejection()),
@@ -143,7 +143,7 @@ impl Sender {
             Ok(ChunkAnswer { answer, .. }) => (Vec::new(), Ok(answer)),
             Err(failure) => (order.ops, Err(failure)),
         };
-        self.tell(Some(peer), about, answer, Span::none());
+        self.record_attempt(Some(peer), about, answer, Span::none());
         match outcome {
             Ok(ChunkAnswer { answer, taken }) => {
                 self.handle.chunk_answered(self.link, answer, !matches!(taken, ChunkOutcome::Busy { .. }));
@@ -158,7 +158,7 @@ impl Sender {
             None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
         };
         let chunk = transfer.next(push, self.pace.chunk_bytes(self.limit.bytes)).await;
-        self.handle.sending_state(self.link, Some(transfer.progress()));
+        self.handle.set_transfer_progress(self.link, Some(transfer.progress()));
         self.transfer = Some(transfer);
         let chunk = chunk?;
         let outcome = self.transport.chunk(chunk.body.clone(), chunk.is_last).await;
@@ -166,11 +166,11 @@ impl Sender {
         self.adapt(outcome.as_ref().err());
         self.note_refusal(outcome.as_ref().err());
         let answer = outcome?;
-        self.went_over(&chunk, &answer.taken)?;
+        self.chunk_answered(&chunk, &answer.taken)?;
         Ok(answer)
     }
     /// Handles the peer's answer to a chunk.
-    fn went_over(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> Result<(), PushFailure> {
+    fn chunk_answered(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
         let peer = transfer.peer();
@@ -180,14 +180,14 @@ impl Sender {
             tracing::debug!(%peer, %with, "the peer is busy with a state");
             // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
             if *with != self.handle.members().own {
-                self.forget();
+                self.end_transfer();
             }
             return Ok(());
         }
         if !has_moved {
             return Err(PushFailure::NotTaken);
         }
-        self.handle.state_sent(chunk.keys, chunk.body.len() as u64);
+        self.handle.chunk_sent(chunk.keys, chunk.body.len() as u64);
         let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress();
         if is_first && (chunk.is_last || *taken != ChunkOutcome::All) {
             tracing::info!(
@@ -199,9 +199,9 @@ impl Sender {
         if *taken == ChunkOutcome::All {
             let seconds = transfer.seconds();
             tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
-            self.forget();
+            self.end_transfer();
         } else {
-            self.handle.sending_state(self.link, Some(transfer.progress()));
+            self.handle.set_transfer_progress(self.link, Some(transfer.progress()));
         }
         Ok(())
     }
@@ -212,12 +212,12 @@ impl Sender {
         let (peer, TransferProgress { keys, bytes, .. }) = (transfer.peer(), transfer.progress());
         let _entered = transfer.span().record("causeway.given_up", why).clone().entered();
         tracing::info!(%peer, keys, bytes, why, "the transfer of this node's state to node{peer} is given up: {why}");
-        self.forget();
+        self.end_transfer();
     }
 
-    fn forget(&mut self) {
+    fn end_transfer(&mut self) {
         self.transfer = None;
-        self.handle.sending_state(self.link, None);
+        self.handle.set_transfer_progress(self.link, None);
     }
 
     /// Logs once, not at every attempt, that the peer must be upgraded.
@@ -268,7 +268,7 @@ impl Sender {
         }
     }
 
-    fn tell(
+    fn record_attempt(
         &self,
         expected: Option<NodeId>,
         ops: Vec<OpRange>,

@@ -65,7 +65,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
         let detail = format!("{MAX_BACKUPS} backups are being made already");
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_BACKUPS)
     })?;
-    let (snapshot, head) = instant(&state.node).await?;
+    let (snapshot, head) = snapshot_and_head(&state.node).await?;
     let access = KeyAccess::of(request.extensions());
     let (parts, from) = mpsc::channel(1);
     let sending = async move {
@@ -93,7 +93,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 }
 
 /// Returns a snapshot of the current state, and the head of its backup.
-async fn instant(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
+async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
     let snapshot = node.snapshot()?;
     // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
     let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());

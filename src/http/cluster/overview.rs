@@ -141,27 +141,27 @@ impl From<LatencyReport> for LatencyView {
 }
 
 impl From<&NodeReport> for NodeReportView {
-    fn from(facts: &NodeReport) -> Self {
-        let members = facts.members.as_ref();
+    fn from(report: &NodeReport) -> Self {
+        let members = report.members.as_ref();
         Self {
-            version: facts.version.clone(),
-            started: time(WallMs(facts.started_ms)),
-            keys: facts.keys,
-            siblings: facts.siblings,
-            conflicts: facts.conflicts,
-            disk_bytes: facts.disk_bytes,
-            read_only: facts.read_only,
-            twins: facts.duplicate_ids.clone(),
-            waiting_requests: facts.waiting_requests,
-            delivery_buffer: facts.waiting_ops,
-            log_ops: facts.log_ops.unwrap_or(facts.position),
-            catching_up: facts.catching_up.map(TransferView::from),
-            vector: vector(facts.vector.iter().copied()),
+            version: report.version.clone(),
+            started: time(WallMs(report.started_ms)),
+            keys: report.keys,
+            siblings: report.siblings,
+            conflicts: report.conflicts,
+            disk_bytes: report.disk_bytes,
+            read_only: report.read_only,
+            twins: report.duplicate_ids.clone(),
+            waiting_requests: report.waiting_requests,
+            delivery_buffer: report.waiting_ops,
+            log_ops: report.log_ops.unwrap_or(report.position),
+            catching_up: report.catching_up.map(TransferView::from),
+            vector: vector(report.vector.iter().copied()),
             removed: members.map(|members| members.removed.clone()),
             unknown_members: members.map(|members| members.unknown.iter().map(UnknownMemberView::from).collect()),
             draining: members.map(|members| members.draining),
-            damage: facts.damage.map(DamageView::from),
-            links: facts.links.iter().map(LinkReportView::from).collect(),
+            damage: report.damage.map(DamageView::from),
+            links: report.links.iter().map(LinkReportView::from).collect(),
         }
     }
 }
@@ -202,7 +202,7 @@ fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterVi
 /// Returns all nodes of the configured list by id. Those with an unknown id come last.
 async fn nodes(state: &Arc<ClusterState>, reports: Vec<Option<PeerReport>>) -> Result<Vec<ClusterNodeView>, Problem> {
     let node = state.node.clone();
-    let own = blocking(move || Ok(node.inspector().recent_facts()?)).await?;
+    let own = blocking(move || Ok(node.inspector().recent_report()?)).await?;
     let ways = own.links.iter().zip(reports);
     let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report)).collect();
     let facts = Some(NodeReportView::from(&*own));
@@ -213,13 +213,13 @@ async fn nodes(state: &Arc<ClusterState>, reports: Vec<Option<PeerReport>>) -> R
 
 fn other(link: &LinkReport, report: Option<PeerReport>) -> ClusterNodeView {
     // The last report from this address may be about another node.
-    let report = report.filter(|report| link.to.is_none_or(|node| node == report.facts.node));
+    let report = report.filter(|report| link.to.is_none_or(|node| node == report.content.node));
     ClusterNodeView {
         node: link.to,
         address: Some(link.address.clone()),
         is_self: false,
         age_ms: report.as_ref().map(|report| report.at.elapsed().as_millis() as u64),
-        facts: report.map(|report| NodeReportView::from(&*report.facts)),
+        facts: report.map(|report| NodeReportView::from(&*report.content)),
     }
 }
 
@@ -305,7 +305,7 @@ fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
         (left.to, &ours.away_since, ours.ops_to_ship, ours.up_to_date)
             == (right.to, &theirs.away_since, theirs.ops_to_ship, theirs.up_to_date)
     };
-    let same_facts = |left: &NodeReportView, right: &NodeReportView| {
+    let same_report = |left: &NodeReportView, right: &NodeReportView| {
         (&left.vector, left.read_only, left.delivery_buffer, left.draining)
             == (&right.vector, right.read_only, right.delivery_buffer, right.draining)
             && left.twins == right.twins
@@ -316,7 +316,7 @@ fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
     let same_node = |(left, right): (&ClusterNodeView, &ClusterNodeView)| {
         left.node == right.node
             && match (&left.facts, &right.facts) {
-                (Some(left), Some(right)) => same_facts(left, right),
+                (Some(left), Some(right)) => same_report(left, right),
                 (None, None) => true,
                 _ => false,
             }

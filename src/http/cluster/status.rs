@@ -106,8 +106,8 @@ pub(super) struct TransferView {
 }
 
 impl From<TransferReport> for TransferView {
-    fn from(facts: TransferReport) -> Self {
-        let TransferReport { peer, began_ms, keys, bytes, all_keys, left_ms } = facts;
+    fn from(report: TransferReport) -> Self {
+        let TransferReport { peer, began_ms, keys, bytes, all_keys, left_ms } = report;
         let left_seconds = left_ms.map(|ms| ms as f64 / 1e3);
         Self { peer, began: time(WallMs(began_ms)), keys, bytes, all_keys, left_seconds }
     }
@@ -234,25 +234,25 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
     let view: &View = &node.view();
-    let facts = node.inspector().facts(None)?;
+    let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
-    let members = facts.members.unwrap_or_default();
+    let members = report.members.unwrap_or_default();
     Ok(StatusView {
-        node: facts.node,
+        node: report.node,
         cluster: node.members().cluster.to_string(),
-        version: facts.version,
+        version: report.version,
         revision,
         protocol: Protocol::OWN.into(),
         members: node.members().count,
-        vector: vector(facts.vector),
+        vector: vector(report.vector),
         incarnations: view.incarnations().into_iter().map(|(node, count)| (node.to_string(), count)).collect(),
         ancestry: ancestry.into_iter().map(|(origin, parents)| (origin.to_string(), names(parents))).collect(),
-        keys: facts.keys,
-        siblings: facts.siblings,
-        conflicts: facts.conflicts,
-        disk_bytes: facts.disk_bytes,
-        read_only: facts.read_only,
-        damage: facts.damage.map(DamageView::from),
+        keys: report.keys,
+        siblings: report.siblings,
+        conflicts: report.conflicts,
+        disk_bytes: report.disk_bytes,
+        read_only: report.read_only,
+        damage: report.damage.map(DamageView::from),
         twins: view
             .duplicate_ids
             .iter()
@@ -261,15 +261,15 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         draining: node.drain().map(DrainView::from),
         removed: members.removed,
         unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
-        waiting_requests: facts.waiting_requests,
+        waiting_requests: report.waiting_requests,
         delivery_buffer: DeliveryBufferView { ops: view.waiting_ops, waits_for: names(&view.waiting_for) },
         received_ops: ReceivedOpsView {
             total: view.received_ops,
             redundant: view.redundant_ops,
             pushes: view.received_pushes,
         },
-        catching_up: facts.catching_up.map(TransferView::from),
-        peers: facts.links.iter().enumerate().map(|(index, link)| peer(node, view, index, link)).collect(),
+        catching_up: report.catching_up.map(TransferView::from),
+        peers: report.links.iter().enumerate().map(|(index, link)| peer(node, view, index, link)).collect(),
     })
 }
 

@@ -112,7 +112,7 @@ pub(super) async fn receipt(
 
 /// Returns what a peer's report says about the write, however old it is.
 fn of_write(report: Option<&PeerReport>, dot: Dot) -> Option<&WriteReceipt> {
-    report?.facts.receipt.as_ref().filter(|receipt| receipt.dot == dot)
+    report?.content.receipt.as_ref().filter(|receipt| receipt.dot == dot)
 }
 
 /// Returns the problem for a write that no node has, of those that could be asked. The others may have it.
@@ -136,7 +136,7 @@ fn report(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Res
     let stored = state.inspector.logged(dot)?;
     let op = stored.map(|stored| format::op::decode(&stored.bytes)).transpose();
     let op: Option<Op> = op.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}")))?;
-    let own = state.inspector.facts(Some(dot))?;
+    let own = state.inspector.report(Some(dot))?;
     let mut nodes: Vec<WriteNodeView> = (0..view.links.len())
         .map(|index| {
             let report = reports.get(index).and_then(Option::as_ref);
@@ -177,7 +177,7 @@ fn on_this(own: &NodeReport, now: WallMs) -> WriteNodeView {
 /// Uses the peer's report about the write, or its last statement if there is no report or the statement is newer.
 fn on_peer(view: &View, index: usize, report: Option<&PeerReport>, why: Option<String>, dot: Dot) -> WriteNodeView {
     let link = &view.links[index];
-    let report = report.filter(|report| link.node.is_none_or(|node| node.0 == report.facts.node));
+    let report = report.filter(|report| link.node.is_none_or(|node| node.0 == report.content.node));
     let receipt = of_write(report, dot);
     let said = link.vector.as_ref().map(|theirs| view.ancestry.covers(theirs, dot));
     let (has, as_of) = match (receipt, report) {

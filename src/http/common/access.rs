@@ -42,7 +42,7 @@ impl KeyAccess {
     fn check(&self, text: &str, what: &str) -> Result<(), Problem> {
         match &self.0 {
             Some((grant, metrics)) if !grant.is_for(text) => {
-                metrics.turned_away(Kind::NotAllowed);
+                metrics.access_denied(Kind::NotAllowed);
                 let detail = format!("the token '{}' is not for {what} '{}'", grant.name(), shown(text));
                 Err(Problem::new(Kind::NotAllowed, detail))
             }

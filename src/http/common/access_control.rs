@@ -54,7 +54,7 @@ where
         match known.and_then(|()| access::admit(&self.clients, &self.metrics, &mut request)) {
             Ok(()) => Either::Right(self.inner.call(request)),
             Err(problem) => {
-                self.metrics.turned_away(problem.kind());
+                self.metrics.access_denied(problem.kind());
                 Either::Left(ready(Ok(problem.into_response())))
             }
         }

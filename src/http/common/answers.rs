@@ -75,7 +75,7 @@ impl AnswerMemory {
 
     /// Counts the memory of a piece of a stream. Waits up to `patience` for room.
     pub(crate) async fn hold_in(&self, patience: Duration, mut piece: Bytes) -> Option<Bytes> {
-        const LOOK_EVERY: Duration = Duration::from_millis(20);
+        const CHECK_INTERVAL: Duration = Duration::from_millis(20);
         let deadline = Instant::now() + patience;
         loop {
             match self.try_hold(piece) {
@@ -83,7 +83,7 @@ impl AnswerMemory {
                 Err(_) if Instant::now() >= deadline => return None,
                 Err(back) => piece = back,
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 

@@ -29,7 +29,7 @@ const METHODS: [&str; 5] = ["GET", "PATCH", "POST", "HEAD", "PUT"];
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// Why access control refuses requests.
-const TURNED_AWAY: [Kind; 4] = [Kind::WrongHost, Kind::CrossOrigin, Kind::NotAuthenticated, Kind::NotAllowed];
+const ACCESS_DENIED: [Kind; 4] = [Kind::WrongHost, Kind::CrossOrigin, Kind::NotAuthenticated, Kind::NotAllowed];
 
 /// Upper bounds in seconds: from a read in memory to the longest wait.
 const SECONDS: [f64; 15] =
@@ -48,7 +48,7 @@ struct RequestCounts {
     writes: Histogram,
     refused_bodies: IntCounter,
     refused_answers: IntCounter,
-    turned_away: IntCounterVec,
+    access_denied: IntCounterVec,
 }
 
 impl Default for HttpMetrics {
@@ -81,15 +81,15 @@ impl HttpMetrics {
         let refused_bodies =
             register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
         let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
-        let turned_away = register_int_counter_vec_with_registry!(
+        let access_denied = register_int_counter_vec_with_registry!(
             "causeway_client_refusals_total",
             "Requests of clients that did not get in, whatever they asked for, by why.",
             &["reason"],
             registry
         );
-        let turned_away = turned_away.expect(UNIQUE);
+        let access_denied = access_denied.expect(UNIQUE);
         // These counters exist from the start.
-        TURNED_AWAY.iter().for_each(|kind| drop(turned_away.with_label_values(&[kind.slug()])));
+        ACCESS_DENIED.iter().for_each(|kind| drop(access_denied.with_label_values(&[kind.slug()])));
         let places = (PATHS.len() + 1) * (METHODS.len() + 1) * CLASSES.len();
         Self(Arc::new(RequestCounts {
             registry: registry.clone(),
@@ -98,7 +98,7 @@ impl HttpMetrics {
             writes: writes.expect(UNIQUE),
             refused_bodies: refused_bodies.expect(UNIQUE),
             refused_answers: refused_answers.expect(UNIQUE),
-            turned_away,
+            access_denied,
         }))
     }
 
@@ -121,8 +121,8 @@ impl HttpMetrics {
     }
 
     /// Counts a request that access control refused.
-    pub(crate) fn turned_away(&self, kind: Kind) {
-        self.0.turned_away.with_label_values(&[kind.slug()]).inc();
+    pub(crate) fn access_denied(&self, kind: Kind) {
+        self.0.access_denied.with_label_values(&[kind.slug()]).inc();
     }
 
     pub(crate) fn written(&self, took: Duration) {
@@ -180,7 +180,7 @@ where
 {
     type Response = S::Response;
     type Error = Infallible;
-    type Future = Answering<S::Future>;
+    type Future = CountedAnswer<S::Future>;
 
     fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
@@ -188,13 +188,13 @@ where
 
     fn call(&mut self, request: Request) -> Self::Future {
         let asked = RequestLabels::now(&request);
-        Answering { answer: self.inner.call(request), asked, metrics: self.metrics.clone() }
+        CountedAnswer { answer: self.inner.call(request), asked, metrics: self.metrics.clone() }
     }
 }
 
 pin_project! {
     /// Counts an answer when it is ready. Every request passes through this, so it allocates nothing.
-    pub(crate) struct Answering<F> {
+    pub(crate) struct CountedAnswer<F> {
         #[pin]
         answer: F,
         asked: RequestLabels,
@@ -202,7 +202,7 @@ pin_project! {
     }
 }
 
-impl<F, B> Future for Answering<F>
+impl<F, B> Future for CountedAnswer<F>
 where
     F: Future<Output = Result<Response<B>, Infallible>>,
 {

@@ -119,7 +119,7 @@ pub(crate) fn shown(text: &str) -> String {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let ProblemParts { kind, mut detail, mut members, setting, header } = *self.0;
-        let (status, uri, title) = kind.facts();
+        let (status, uri, title) = kind.parts();
         if let Some(setting) = setting {
             if !detail.contains(setting) {
                 detail.push_str(&format!(" ({setting})"));
@@ -181,7 +181,7 @@ impl From<SubmitError> for Problem {
         let detail = error.to_string();
         match error {
             SubmitError::Draining(draining) => draining.into(),
-            SubmitError::NoRoom(no_room) => no_room.into(),
+            SubmitError::DiskFull(no_room) => no_room.into(),
             SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
             SubmitError::Stopping => {
                 Self::new(Kind::Stopping, "this node is stopping; whether the write was still made is unknown")

@@ -174,17 +174,17 @@ pub(crate) fn json_with_context(body: &impl Serialize, token: &str) -> Response 
 }
 
 /// Returns a JSON answer to a read of the node's state.
-pub(crate) fn json_of_state(catching_up: CatchingUp, body: &impl Serialize, token: &str) -> Response {
+pub(crate) fn json_of_state(transfer: IncomingTransfer, body: &impl Serialize, token: &str) -> Response {
     let mut response = json_with_context(body, token);
-    catching_up.mark(response.headers_mut());
+    transfer.mark(response.headers_mut());
     response
 }
 
 /// Whether a state transfer to this node is under way. Reads may then lack older writes.
 #[derive(Clone, Copy)]
-pub(crate) struct CatchingUp(bool);
+pub(crate) struct IncomingTransfer(bool);
 
-impl CatchingUp {
+impl IncomingTransfer {
     /// Must be called before the snapshot is taken. Later, the transfer may be over, and the snapshot lacks its writes.
     pub(crate) fn of(node: &NodeHandle) -> Self {
         Self(node.is_receiving_state())

@@ -13,7 +13,7 @@ use crate::http::common::params::{PageOfKeys, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve, ValueBudget};
+use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
@@ -58,7 +58,7 @@ pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -
 }
 
 fn page(state: &DataState, KeyRange { prefix, mut after, limit }: KeyRange) -> Result<Response, Problem> {
-    let catching_up = CatchingUp::of(&state.node);
+    let transfer = IncomingTransfer::of(&state.node);
     let snapshot = state.node.snapshot()?;
     let mut found = Vec::new();
     let mut bytes = 0;
@@ -79,5 +79,5 @@ fn page(state: &DataState, KeyRange { prefix, mut after, limit }: KeyRange) -> R
     let more = shown.len() < found.len() || !snapshot.conflicts(&prefix, after.as_deref(), 1)?.is_empty();
     let next = shown.last().filter(|_| more).map(KeySiblings::key);
     let token = state.tokens.of(snapshot.vector());
-    Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &token.text, next }, &token.text))
+    Ok(view::json_of_state(transfer, &ConflictsPage { keys: &shown, context: &token.text, next }, &token.text))
 }

@@ -65,9 +65,9 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
         .answers
         .clone()
         .make(0, move || {
-            let catching_up = view::CatchingUp::of(&state.node);
+            let transfer = view::IncomingTransfer::of(&state.node);
             let page = page(&state, wanted)?;
-            Ok(view::json_of_state(catching_up, &page, &page.context))
+            Ok(view::json_of_state(transfer, &page, &page.context))
         })
         .await
 }

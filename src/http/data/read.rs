@@ -17,7 +17,7 @@ use crate::http::common::params::{IfNoneMatch, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{CatchingUp, KeySiblings, NO_STORE, Resolve, ValueBudget};
+use crate::http::common::view::{IncomingTransfer, KeySiblings, NO_STORE, Resolve, ValueBudget};
 use crate::replica::Siblings;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -79,13 +79,13 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
 
     // One snapshot, taken after the wait, so that value and context are from the same instant.
-    let catching_up = CatchingUp::of(&state.node);
+    let transfer = IncomingTransfer::of(&state.node);
     let snapshot = state.node.snapshot()?;
     let siblings = snapshot.siblings(&key)?;
     let token = state.tokens.of(snapshot.vector());
     let Some(shown) = resolve.shown(&siblings) else {
         return Ok(ShownValue { status: StatusCode::NOT_FOUND, body: "key not found".into(), kind: TEXT, etag: None }
-            .with_state(catching_up, &token, 0));
+            .with_state(transfer, &token, 0));
     };
     let (body, kind) = if resolve == Resolve::All || headers::wants_json(headers) {
         (all(&key, resolve, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
@@ -94,7 +94,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     };
     let mut shown = ShownValue::of(body, kind, headers);
     shown.body = state.answers.hold(shown.body)?;
-    Ok(shown.with_state(catching_up, &token, siblings.len()))
+    Ok(shown.with_state(transfer, &token, siblings.len()))
 }
 
 /// All siblings of a key, and the causal context of the answer.
@@ -128,7 +128,7 @@ impl ShownValue {
         Self { status: StatusCode::OK, body, kind, etag: Some(etag) }
     }
 
-    fn with_state(self, catching_up: CatchingUp, token: &StateToken, siblings: usize) -> Response {
+    fn with_state(self, transfer: IncomingTransfer, token: &StateToken, siblings: usize) -> Response {
         let mut response = (self.status, self.body).into_response();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, self.kind);
@@ -138,7 +138,7 @@ impl ShownValue {
         if let Some(etag) = self.etag {
             headers.insert(ETAG, etag);
         }
-        catching_up.mark(headers);
+        transfer.mark(headers);
         response
     }
 }

@@ -13,7 +13,7 @@ use crate::http::common::access::KeyAccess;
 use crate::http::common::params::SessionHeaders;
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve, ValueBudget};
+use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
 use crate::http::common::{body, json, query};
 use crate::replica::{Key, Value};
 use crate::storage::Snapshot;
@@ -86,19 +86,19 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
         .answers
         .clone()
         .make(most, move || {
-            let catching_up = CatchingUp::of(&state.node);
+            let transfer = IncomingTransfer::of(&state.node);
             let snapshot = state.node.snapshot()?;
             let token = state.tokens.of(snapshot.vector());
             match resolve {
-                Resolve::All => all(catching_up, &*snapshot, &keys, room, &token.text),
-                one => plain(catching_up, &*snapshot, &keys, one, room, &token.text),
+                Resolve::All => all(transfer, &*snapshot, &keys, room, &token.text),
+                one => plain(transfer, &*snapshot, &keys, one, room, &token.text),
             }
         })
         .await
 }
 
 fn plain(
-    catching_up: CatchingUp,
+    transfer: IncomingTransfer,
     snapshot: &dyn Snapshot,
     keys: &[Key],
     resolve: Resolve,
@@ -119,11 +119,11 @@ fn plain(
         values.insert(&**key, value);
     }
     let answer = ReadManyAnswer { values: Some(values), siblings: Some(several), keys: None, context, left_out };
-    Ok(view::json_of_state(catching_up, &answer, context))
+    Ok(view::json_of_state(transfer, &answer, context))
 }
 
 fn all(
-    catching_up: CatchingUp,
+    transfer: IncomingTransfer,
     snapshot: &dyn Snapshot,
     keys: &[Key],
     mut room: ValueBudget,
@@ -139,5 +139,5 @@ fn all(
     }
     let left_out = &keys[shown.len()..];
     let answer = ReadManyAnswer { values: None, siblings: None, keys: Some(&shown), context, left_out };
-    Ok(view::json_of_state(catching_up, &answer, context))
+    Ok(view::json_of_state(transfer, &answer, context))
 }

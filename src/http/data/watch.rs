@@ -76,8 +76,13 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     let context = state.tokens.of(&view.vector).text.clone();
     let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: state.node.members().own.0, context });
     let prefix = prefix.unwrap_or_default().into();
-    let watch =
-        WatchStream { state: state.clone(), prefix, cursor, installations: view.installations, told: Instant::now() };
+    let watch = WatchStream {
+        state: state.clone(),
+        prefix,
+        cursor,
+        installations: view.installations,
+        last_sent: Instant::now(),
+    };
     Ok(sse::answer(&request, &state.options, &state.answers, first, admitted, |events| watch.run(events)))
 }
 
@@ -148,7 +153,7 @@ struct WatchStream {
     /// How many transferred states the node had installed when the watch began.
     installations: u64,
     /// When the last event was sent.
-    told: Instant,
+    last_sent: Instant,
 }
 
 impl WatchStream {
@@ -163,7 +168,7 @@ impl WatchStream {
     /// Waits for new ops and sends their events, or sends the cursor if nothing was sent for long.
     async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
         let DataState { node, options, watched_log, .. } = &*self.state;
-        let silent_until = self.told + options.watch_keep_alive;
+        let silent_until = self.last_sent + options.watch_keep_alive;
         let (position, prefix) = (self.cursor.position(), self.prefix.clone());
         let view = tokio::select! {
             biased;
@@ -211,7 +216,7 @@ impl WatchStream {
 
     async fn tell(&mut self, piece: Bytes, events: &EventSender) -> Result<(), StreamEnd> {
         events.send(piece).await?;
-        self.told = Instant::now();
+        self.last_sent = Instant::now();
         Ok(())
     }
 }

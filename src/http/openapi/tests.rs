@@ -143,10 +143,10 @@ fn every_kind_of_problem_has_its_schema_with_the_members_that_the_documentation_
     let rows: Vec<&str> = documented.lines().filter(|line| line.starts_with("| `/problems/")).collect();
     assert_eq!(rows.len(), Kind::ALL.len());
     for kind in Kind::ALL {
-        let name = kind.facts().1;
+        let name = kind.parts().1;
         let row = rows.iter().find(|row| row.starts_with(&format!("| `{name}` |"))).unwrap();
         let members = row.split('|').nth(4).unwrap();
-        let told: BTreeSet<&str> = members.split('`').skip(1).step_by(2).collect();
-        assert_eq!(told, BTreeSet::from_iter(refusals::members(kind).iter().copied()), "{name}");
+        let is_documented: BTreeSet<&str> = members.split('`').skip(1).step_by(2).collect();
+        assert_eq!(is_documented, BTreeSet::from_iter(refusals::members(kind).iter().copied()), "{name}");
     }
 }

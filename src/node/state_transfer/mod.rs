@@ -24,12 +24,12 @@ impl NodeHandle {
     }
 
     /// Sets the progress of this node's state transfer to a peer; `None` if there is none.
-    pub fn sending_state(&self, link: LinkId, progress: Option<TransferProgress>) {
+    pub fn set_transfer_progress(&self, link: LinkId, progress: Option<TransferProgress>) {
         self.shared.transfers.set_sending(link.0, progress);
     }
 
     /// Counts a chunk of this node's state that a peer took.
-    pub fn state_sent(&self, keys: u64, bytes: u64) {
+    pub fn chunk_sent(&self, keys: u64, bytes: u64) {
         self.shared.transfers.note_sent(keys, bytes);
     }
 
@@ -51,7 +51,7 @@ impl NodeHandle {
         if self.view().read_only {
             return Err(Rejection::ReadOnly.into());
         }
-        self.take_room(bytes)?;
+        self.take_disk_space(bytes)?;
         let shared = self.shared.clone();
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.view.borrow().clone();

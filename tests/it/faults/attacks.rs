@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
+use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
 use causeway::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -127,7 +127,7 @@ fn forgeries(caught: &Caught) -> Vec<(&'static str, Caught, &'static str)> {
         ("another cluster's name", signed_by(keyring(SECRET, "other"), CALL), "unknown-key"),
         ("another path", at(TRANSFER_CALL), "wrong-mac"),
         ("as a hello", at(HELLO_CALL), "wrong-mac"),
-        ("as a question", at(FACTS_CALL), "wrong-mac"),
+        ("as a question", at(REPORT_CALL), "wrong-mac"),
         ("with a query", at(&format!("{CALL}?x=1")), "wrong-mac"),
         ("as by another node", with_proof(&|parts| parts[1] = "2".into()), "wrong-mac"),
         ("with another number", with_proof(&|parts| parts[5] = "7777".into()), "wrong-mac"),

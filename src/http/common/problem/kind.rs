@@ -22,7 +22,7 @@ macro_rules! kinds {
             }
 
             /// Status, `type`, `title`.
-            pub(crate) const fn facts(self) -> (StatusCode, &'static str, &'static str) {
+            pub(crate) const fn parts(self) -> (StatusCode, &'static str, &'static str) {
                 match self {
                     $(Self::$name => (StatusCode::$status, concat!("/problems/", $slug), $title),)*
                 }

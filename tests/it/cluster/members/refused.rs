@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use causeway::format::message;
 use causeway::format::report::{self, ReportRequest};
-use causeway::replication::FACTS_CALL;
+use causeway::replication::REPORT_CALL;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ async fn peer(api: &Api, id: u32) -> Value {
 /// Asks a node for its node report, in the name of node `from`.
 async fn asked_by(api: &Api, from: u32) -> Answer {
     let question = ReportRequest { cluster: "causeway".to_owned(), to: None, about: None, from: Some(from) };
-    let request = api.request(Method::POST, FACTS_CALL).header("content-type", message::CONTENT_TYPE);
+    let request = api.request(Method::POST, REPORT_CALL).header("content-type", message::CONTENT_TYPE);
     let response = request.body(report::encode_question(&question)).send().await.unwrap();
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Answer { status, headers, body: String::from_utf8_lossy(&response.bytes().await.unwrap()).into_owned() }

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
-use causeway::replication::{CALL, FACTS_CALL, TRANSFER_CALL};
+use causeway::replication::{CALL, REPORT_CALL, TRANSFER_CALL};
 use tokio::net::TcpListener;
 
 use super::node::Node;
@@ -34,7 +34,7 @@ impl Calls {
     /// Returns whether all planned damage was done.
     fn is_over(&self) -> bool {
         let calls = self.0.lock().unwrap();
-        [CALL, TRANSFER_CALL, FACTS_CALL].iter().all(|path| calls.get(*path).is_some_and(|count| *count >= 2 * FLIPS))
+        [CALL, TRANSFER_CALL, REPORT_CALL].iter().all(|path| calls.get(*path).is_some_and(|count| *count >= 2 * FLIPS))
     }
 }
 

@@ -87,8 +87,10 @@ impl Setup {
         let handle = running.handle.clone();
         telemetry.attach(handle.clone());
         let urls = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
-        let (orders, questions) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.questions));
-        let spawn = || replication::spawn(urls, orders, questions, handle.clone(), tries.clone(), self.senders.clone());
+        let (orders, report_requests) =
+            (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
+        let spawn =
+            || replication::spawn(urls, orders, report_requests, handle.clone(), tries.clone(), self.senders.clone());
         let senders = runtime.inside(spawn);
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());

@@ -5,7 +5,7 @@ use std::env;
 use std::path::Path;
 use std::process::Command;
 
-use causeway::replication::{CALL, FACTS_CALL, HELLO_CALL, TRANSFER_CALL};
+use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
 
 use super::cluster::{ALL, Cluster, succeed};
 
@@ -56,7 +56,7 @@ async fn the_mapped_ports_know_nothing_of_replication() {
     let Some(cluster) = Cluster::up() else { return };
     for node in ALL {
         let before = cluster.status(node).await["vector"].clone();
-        for path in [CALL, TRANSFER_CALL, FACTS_CALL, HELLO_CALL] {
+        for path in [CALL, TRANSFER_CALL, REPORT_CALL, HELLO_CALL] {
             let request = cluster.http.post(cluster.url(node, path));
             let answer = request.header("content-type", "application/cbor").body("x").send().await.unwrap();
             assert_eq!(answer.status().as_u16(), 404, "{path} on node{node}");

@@ -1,4 +1,4 @@
-//! Node reports between peers: asks peers for theirs, and answers their questions. Questions have connections of their
+//! Node reports between peers: asks peers for theirs, and answers their requests. Report requests have connections of their
 //! own, so that they never delay a push.
 
 use std::sync::Arc;
@@ -13,36 +13,36 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::FACTS_CALL;
+use super::REPORT_CALL;
 use super::calls::PeerCalls;
 use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
 use crate::causality::NodeId;
 use crate::format::message;
 use crate::format::report::{self, NodeReport, ReportRequest};
-use crate::node::{NodeHandle, PeerQuestion};
+use crate::node::{NodeHandle, PendingReport};
 use crate::replica::Rejection;
 
-/// The largest question. Questions are a name and a few numbers.
-const MAX_QUESTION_BYTES: usize = 4 << 10;
+/// The largest request. Report requests are a name and a few numbers.
+const MAX_REQUEST_BYTES: usize = 4 << 10;
 
 /// How long an answer may take altogether. Requesters wait less.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How many questions to one peer are under way at a time.
+/// How many requests to one peer are under way at a time.
 const MAX_ASKING: usize = 4;
 
-/// Sends the questions for one peer until the node has ended.
+/// Sends the requests for one peer until the node has ended.
 pub(super) async fn ask(
     url: String,
-    mut questions: mpsc::Receiver<PeerQuestion>,
+    mut report_requests: mpsc::Receiver<PendingReport>,
     calls: PeerCalls,
     connector: Connector,
 ) {
     let url: Arc<str> = url.into();
     let calls = Arc::new(calls);
     let mut asking = JoinSet::new();
-    while let Some(asked) = questions.recv().await {
+    while let Some(asked) = report_requests.recv().await {
         while asking.len() >= MAX_ASKING {
             asking.join_next().await;
         }
@@ -53,21 +53,21 @@ pub(super) async fn ask(
         let (url, calls, connector) = (url.clone(), calls.clone(), connector.clone());
         asking.spawn(async move {
             // The cause of a failure is not reported here: pushes report what is wrong with the connection.
-            if let Some(facts) = fetch(&url, &calls, &asked.question, &connector).await {
-                asked.answer(facts);
+            if let Some(report) = fetch(&url, &calls, &asked.request, &connector).await {
+                asked.answer(report);
             }
         });
     }
 }
 
-async fn fetch(url: &str, calls: &PeerCalls, question: &ReportRequest, connector: &Connector) -> Option<NodeReport> {
-    // Each question uses a new connection, because another node may have the address by then.
+async fn fetch(url: &str, calls: &PeerCalls, request: &ReportRequest, connector: &Connector) -> Option<NodeReport> {
+    // Each request uses a new connection, because another node may have the address by then.
     let client = connector.client(url, &connector.tls()).timeout(PATIENCE).build().ok()?;
     let connect_timeout = connector.timeout(url);
     let wire = PeerConnection { client: &client, url, connect_timeout, progress: Arc::new(LastProgress::new()) };
-    let reply = calls.call(&wire, FACTS_CALL, report::encode_question(question).into()).await.ok()?;
-    let facts = report::decode_facts(&reply.accepted().ok()?).ok()?;
-    question.to.is_none_or(|to| to == facts.node).then_some(facts)
+    let reply = calls.call(&wire, REPORT_CALL, report::encode_question(request).into()).await.ok()?;
+    let report = report::decode_facts(&reply.accepted().ok()?).ok()?;
+    request.to.is_none_or(|to| to == report.node).then_some(report)
 }
 
 /// How often the node asks its peers even if nobody looks at reports, and how soon for the first time.
@@ -76,7 +76,7 @@ const FIRST: Duration = Duration::from_secs(1);
 
 /// Asks all peers regularly until the node has ended. So people can see during a network cut what was true shortly
 /// before.
-pub(super) async fn stay_told(node: NodeHandle) {
+pub(super) async fn refresh_regularly(node: NodeHandle) {
     let mut pause = FIRST;
     loop {
         tokio::select! {
@@ -89,27 +89,27 @@ pub(super) async fn stay_told(node: NodeHandle) {
     }
 }
 
-/// How many questions of all peers are answered at a time.
+/// How many requests of all peers are answered at a time.
 const MAX_ANSWERING: usize = 32;
 
 #[derive(Clone)]
-pub(super) struct QuestionQueue {
+pub(super) struct ReportEndpoint {
     node: NodeHandle,
     room: Arc<Semaphore>,
 }
 
-impl QuestionQueue {
+impl ReportEndpoint {
     pub(super) fn new(node: NodeHandle) -> Self {
         Self { node, room: Arc::new(Semaphore::new(MAX_ANSWERING)) }
     }
 }
 
-pub(super) async fn answer(State(QuestionQueue { node, room }): State<QuestionQueue>, request: Request) -> Response {
+pub(super) async fn answer(State(ReportEndpoint { node, room }): State<ReportEndpoint>, request: Request) -> Response {
     let Ok(_place) = room.try_acquire() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "too many questions at once").into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response();
     };
     match take(node, request).await {
-        Ok(facts) => ([(CONTENT_TYPE, message::CONTENT_TYPE)], report::encode_facts(&facts)).into_response(),
+        Ok(report) => ([(CONTENT_TYPE, message::CONTENT_TYPE)], report::encode_facts(&report)).into_response(),
         Err((status, why)) => (status, why).into_response(),
     }
 }
@@ -121,21 +121,21 @@ async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusC
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, expected));
     }
     let body: Body = request.into_body();
-    let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, MAX_QUESTION_BYTES)).await;
+    let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, MAX_REQUEST_BYTES)).await;
     let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the rest did not come".to_owned()))?;
-    let bytes = bytes.map_err(|error| bad(format!("the question is incomplete or too long: {error}")))?;
-    let question = report::decode_question(&bytes).map_err(|error| bad(error.to_string()))?;
+    let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
+    let request = report::decode_question(&bytes).map_err(|error| bad(error.to_string()))?;
     let (own, cluster) = (node.members().own, node.members().cluster.clone());
-    if question.cluster != *cluster {
+    if request.cluster != *cluster {
         return Err((StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster }.to_string()));
     }
-    if question.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
+    if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
         return Err((StatusCode::FORBIDDEN, Rejection::Removed { by: own }.to_string()));
     }
-    if question.to.is_some_and(|to| NodeId(to) != own) {
+    if request.to.is_some_and(|to| NodeId(to) != own) {
         return Err((StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own }.to_string()));
     }
-    let facts = tokio::task::spawn_blocking(move || node.inspector().facts(question.about)).await;
+    let report = tokio::task::spawn_blocking(move || node.inspector().report(request.about)).await;
     let failed = |why: String| (StatusCode::INTERNAL_SERVER_ERROR, why);
-    facts.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+    report.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
 }
