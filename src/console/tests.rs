@@ -9,7 +9,7 @@ use tower::ServiceExt;
 
 use super::*;
 
-/// What all files may take together: the page is to load fast over a bad line.
+/// The size limit for all files together, so that the page loads quickly over a slow connection.
 const MAX_BYTES: usize = 150 << 10;
 
 async fn get(path: &str, headers: &[(&str, &str)]) -> Response {
@@ -29,7 +29,7 @@ async fn body(response: Response) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn every_file_is_handed_out_once_and_then_only_asked_about() {
+async fn every_file_is_served_and_revalidated_by_its_etag() {
     for asset in ASSETS {
         let first = get(asset.path, &[]).await;
         assert_eq!(first.status(), StatusCode::OK, "{}", asset.path);
@@ -82,7 +82,7 @@ fn all_files_are_listed_are_small_and_name_only_each_other() {
     assert!(bytes <= MAX_BYTES, "{bytes} bytes");
     for asset in ASSETS {
         let text = std::str::from_utf8(asset.bytes).unwrap();
-        // They name each other from where they are: a proxy may have the page below a path of its own.
+        // Paths must be relative, because a proxy may add a prefix.
         assert!(!text.contains("\"/console/"), "{}", asset.path);
         let named = ["\"./", "\"console/"].into_iter().flat_map(|start| text.split(start).skip(1));
         for part in named {
@@ -92,7 +92,7 @@ fn all_files_are_listed_are_small_and_name_only_each_other() {
     }
 }
 
-/// The policy forbids these, in the browser. Here it fails before anybody opens one.
+/// The Content-Security-Policy forbids these constructs. This test finds them without a browser.
 #[test]
 fn text_never_becomes_markup_and_nothing_comes_from_elsewhere() {
     const MARKUP: [&str; 7] = [
@@ -117,7 +117,7 @@ fn text_never_becomes_markup_and_nothing_comes_from_elsewhere() {
     assert!(!page.contains(" style=") && !page.contains(" onclick=") && !page.contains("<script>"));
 }
 
-/// The name of SVG is an address that nobody asks, and a pattern is none.
+/// Whether this is the SVG namespace, which looks like a URL but is never fetched.
 fn is_namespace(text: &str, at: usize) -> bool {
     text[at..].starts_with("://www.w3.org/2000/svg")
 }

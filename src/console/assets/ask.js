@@ -5,29 +5,29 @@ import * as token from "./token.js";
 
 const byId = (id) => document.getElementById(id);
 
-/** What a token can be sent as; that it is of some other form the node says. */
+/** The characters that a token may have in a header. The node checks the rest. */
 const SENDABLE = /^[!-~]+$/;
 
-/** `resume()` is called when there is a token again, behind all who waited for one. */
+/** Sets up the form. Calls `resume()` after the user has entered a valid token. */
 export function askForTokens(resume) {
   const [form, field, button] = [byId("token"), byId("token-field"), byId("token-use")];
 
-  const say = (problem) => {
+  const showProblem = (problem) => {
     byId("token-problem").textContent = problem;
     field.setAttribute("aria-invalid", String(Boolean(problem)));
   };
 
-  const changed = (isWanted, before) => {
+  const changed = (isWanted, hadToken) => {
     form.hidden = !isWanted;
-    byId("forget").hidden = !token.isThere();
+    byId("forget").hidden = !token.isPresent();
     if (!isWanted) return;
-    say(before ? "This node does not know the token any more that this page had. Another may have taken its place." : "");
-    // Who is typing somewhere goes on there.
+    showProblem(hadToken ? "This node no longer accepts your token. It may have been replaced." : "");
+    // Don't take the focus from a user who is typing elsewhere.
     if (document.activeElement === document.body) field.focus();
   };
 
   const refuse = (problem) => {
-    say(problem);
+    showProblem(problem);
     field.focus();
     field.select();
   };
@@ -35,7 +35,7 @@ export function askForTokens(resume) {
   form.onsubmit = async (event) => {
     event.preventDefault();
     const given = field.value.trim();
-    if (!SENDABLE.test(given)) return refuse("A token has no blanks, and no letters but those of ASCII.");
+    if (!SENDABLE.test(given)) return refuse("A token has no blanks, and only ASCII characters.");
     button.disabled = true;
     try {
       if (!(await api.knows(given))) return refuse("This node does not know that token.");
@@ -50,6 +50,6 @@ export function askForTokens(resume) {
   };
 
   byId("forget").onclick = () => token.forget();
-  byId("forget").hidden = !token.isThere();
+  byId("forget").hidden = !token.isPresent();
   token.listen(changed);
 }

@@ -1,15 +1,15 @@
-// What the answer of GET /cluster means: nodes, and links between them in each direction. Computes only.
+// Turns the answer of GET /cluster into nodes and directed links. All functions are pure.
 
 import { nodeName } from "./words.js";
 
-/** Facts that are older are not what is, but what was. */
+/** A node report that is older than this is stale. */
 export const FRESH_MS = 5_000;
 
 /**
  * The cluster as this node knows it.
  *
- * A link's `state` is "up" or "cut" where the node at its start says so or where it follows from what is heard here,
- * and "unknown" where that node's facts are too old: then `last` is what it said. `as_of_ms` is their age.
+ * A link's `state` is "up" or "cut" if its source node reports that, and "up" if messages over it arrive here.
+ * Otherwise it is "unknown", and `last` is the last reported state. `as_of_ms` is the age of the node report.
  */
 export function model(report) {
   const at = Date.parse(report.at);
@@ -19,10 +19,10 @@ export function model(report) {
     name: nodeName(node.node, node.address),
   }));
   const self = nodes.find((node) => node.self);
-  // Only this node's links name addresses as this node knows them.
+  // Match by address only in this node's own links: other nodes may use other addresses.
   const find = (id, address) => nodes.find((node) => node.node !== null && node.node === id) ?? nodes.find((node) => address && node.address === address);
   for (const node of nodes) {
-    // What a node told just before it was cut off is not what is.
+    // A report from before the link was cut is stale, however recent it is.
     const cut = self.facts.links.find((link) => find(link.to, link.address) === node)?.away_since;
     node.cut_at = cut ? Date.parse(cut) : -Infinity;
     node.fresh = node.facts !== null && node.age_ms <= FRESH_MS && at - node.age_ms > node.cut_at;
@@ -37,13 +37,13 @@ export function model(report) {
 }
 
 function link(from, to, self, at, find) {
-  const said = (node, target) =>
+  const reported = (node, target) =>
     node.facts?.links.find((link) => find(link.to, node.self ? link.address : null) === target);
-  const its = said(from, to);
-  const base = { from, to, key: `${from.key}>${to.key}`, said: its, as_of_ms: from.age_ms };
+  const its = reported(from, to);
+  const base = { from, to, key: `${from.key}>${to.key}`, reported: its, as_of_ms: from.age_ms };
   if (from.fresh && its) return { ...base, state: its.away_since ? "cut" : "up", since: its.away_since };
-  // The start of this link is not heard of; but what comes from it arrives here.
-  const heard = to === self ? said(self, from)?.heard : null;
+  // The source node has no fresh report, but its messages may still arrive here.
+  const heard = to === self ? reported(self, from)?.heard : null;
   const heardAt = heard ? Date.parse(heard) : -Infinity;
   if (at - heardAt <= FRESH_MS && heardAt > from.cut_at) return { ...base, state: "up", inferred: true };
   return { ...base, state: "unknown", last: its ? (its.away_since ? "cut" : "up") : null, heard };
@@ -69,7 +69,7 @@ function together(there, back) {
   return "unknown";
 }
 
-/** Milliseconds from a time of the cluster's answer until it was made, by this node's clock. */
+/** Returns the milliseconds from `iso` to the time of the answer, by this node's clock. */
 export function since(cluster, iso) {
   return cluster.at - Date.parse(iso);
 }

@@ -10,11 +10,11 @@ export class Conflicts {
   #announce;
   #shown = false;
   #query = { prefix: "", after: "" };
-  /** Key → what its form was made of and holds; a form that was touched keeps what it shows. */
+  /** The state of each key's form. A form that the user has touched keeps its values. */
   #cards = new Map();
   #page = { keys: [], next: null };
   #seen = "";
-  #asking = false;
+  #loading = false;
   #outdated = false;
   #error = null;
   #loaded = false;
@@ -30,8 +30,8 @@ export class Conflicts {
       this.#go({ prefix: this.#prefix.value, after: "" });
     };
     this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Conflicts"),
-      h("p", { class: "lead" }, "These keys hold more than one value. Each was written without knowing of the others, so none was thrown away. ",
-        "Choose what the key shall hold: the choice goes to all nodes, and replaces just the values you see here."),
+      h("p", { class: "lead" }, "These keys hold more than one value. The writes were concurrent, so the nodes kept all values. ",
+        "Choose the value to keep. Your choice goes to all nodes, and replaces only the values you see here."),
       h("form", { class: "line", onsubmit: submitted }, h("label", { for: "conflict-prefix" }, "Keys that begin with"), this.#prefix,
         h("button", { type: "submit" }, "Show")),
       this.#count, this.#list, this.#pages);
@@ -46,7 +46,7 @@ export class Conflicts {
     this.#shown = false;
   }
 
-  /** Looks again when anything became visible on this node; always, where there are no news of that. */
+  /** Reloads if this node's data has changed, or if `cluster` is null and so changes are unknown. */
   update(cluster) {
     const seen = cluster && JSON.stringify([cluster.self.facts.vector, cluster.self.facts.conflicts]);
     if (cluster && seen === this.#seen) return;
@@ -61,16 +61,16 @@ export class Conflicts {
   }
 
   async #load() {
-    // What changes while an answer is on its way may not be in it.
+    // A running request may miss this change, so load again after it.
     this.#outdated = true;
-    if (this.#asking) return;
-    this.#asking = true;
+    if (this.#loading) return;
+    this.#loading = true;
     while (this.#outdated) {
       this.#outdated = false;
       const query = this.#query;
       try {
         const page = await api.conflicts({ ...query, limit: PAGE });
-        if (query === this.#query) this.#take(page);
+        if (query === this.#query) this.#mergePage(page);
         this.#error = null;
       } catch (error) {
         this.#error = error;
@@ -78,10 +78,10 @@ export class Conflicts {
       this.#loaded = true;
       this.#draw();
     }
-    this.#asking = false;
+    this.#loading = false;
   }
 
-  #take(page) {
+  #mergePage(page) {
     this.#page = page;
     for (const found of page.keys) {
       const card = this.#cards.get(found.key);
@@ -100,8 +100,8 @@ export class Conflicts {
 
   #draw() {
     const cards = [...this.#cards.values()];
-    const none = this.#query.prefix ? "No key that begins so has a conflict." : "No key has a conflict.";
-    render(this.#count, this.#error ? problem(this.#error) : !this.#loaded ? "Asking." : cards.length ? "" : none);
+    const none = this.#query.prefix ? "No key with this prefix has a conflict." : "No key has a conflict.";
+    render(this.#count, this.#error ? problem(this.#error) : !this.#loaded ? "Loading." : cards.length ? "" : none);
     render(this.#list, cards.map((card, index) => this.#card(card, index)));
     const { next } = this.#page;
     render(this.#pages,
@@ -115,14 +115,14 @@ export class Conflicts {
     const whole = !card.left_out;
     return h("form", { "data-key": card.key, class: "card", onsubmit: (event) => this.#settle(event, card), onchange: touched, oninput: touched },
       h("h2", {}, keyLink(card.key), h("small", {}, ` ${count(card.siblings.length + (card.left_out ?? 0), "value")}`)),
-      h("fieldset", {}, h("legend", { class: "unseen" }, "What the key shall hold"),
+      h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index)),
-      card.newer ? h("p", { class: "notice", role: "status" }, "The key changed since. Settling replaces only what you see here. ",
+      card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,
       card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile. ",
-        h("button", { type: "button", onclick: () => this.#drop(card) }, "Put it away")) : null,
-      whole ? null : h("p", { class: "notice" }, `${count(card.left_out, "value")} too many to show at once: settle this key by the API, where you can read all.`),
+        h("button", { type: "button", onclick: () => this.#drop(card) }, "Dismiss")) : null,
+      whole ? null : h("p", { class: "notice" }, `${count(card.left_out, "value")} did not fit on this page. Use the API to settle this key.`),
       h("p", { class: "line" }, h("button", { type: "submit", class: "main", disabled: !whole || card.saving }, card.saving ? "Settling…" : "Settle"),
         h("span", { class: "muted" }, card.siblings.length === 2 ? "replaces both values" : `replaces all ${card.siblings.length} values`)),
       card.error ? problem(card.error) : null);

@@ -1,5 +1,5 @@
-// Elements, made from data and brought up to date in place. Text stays text: nothing in the console turns a string
-// into markup, and the page's policy would not let it.
+// Builds elements and updates them in place. The console never turns a string into markup, and its
+// Content-Security-Policy forbids that, too.
 
 /** An HTML element. Properties that start with "on" are handlers; null, undefined and false are left out. */
 export function h(tag, properties, ...children) {
@@ -26,8 +26,8 @@ function flat(children) {
 }
 
 /**
- * Makes the content of an element what `children` say, keeping what is already right: so the focus, a selection, an
- * open <details> and what was typed survive an update. Elements with `data-key` are told apart by it.
+ * Updates the content of `element` to match `children`. Reuses existing elements, so the focus, a selection, an
+ * open <details> and typed text survive. `data-key` identifies an element across updates.
  */
 export function render(element, ...children) {
   const fresh = document.createDocumentFragment();
@@ -79,7 +79,7 @@ function update(old, fresh) {
   if (old.dataset.keep === undefined) updateChildren(old, fresh);
 }
 
-/** What sets a direction and may leave it open: that ends at no element's end but at that of a box of its own. */
+/** Characters that change the text direction. Their effect can leak out of an inline element, so they need their own box. */
 const DIRECTED = /[\u202a-\u202e\u2066-\u2069]/;
 
 function bdi(kind, ...shown) {
@@ -87,18 +87,18 @@ function bdi(kind, ...shown) {
 }
 
 /** How many characters of a text are shown at once. */
-const SHOWN = 160;
+const PREVIEW_LENGTH = 160;
 
 /**
- * A text that came from a client: shown as it is, whatever it holds. A long one is cut, and opens. Elements that show
- * another text must have another `data-key` above them.
+ * Shows a client's text literally. A long text is shortened, and the user can expand it. If the text changes, an
+ * ancestor's `data-key` must change, too.
  */
 export function text(value, kind = "value") {
   if (value === "") return h("i", { class: "muted" }, "(empty)");
-  if (value.length <= SHOWN) return bdi(kind, value);
+  if (value.length <= PREVIEW_LENGTH) return bdi(kind, value);
   const all = h("bdi", { class: `${kind} all`, "data-keep": true });
-  // An emoji is two of these characters: don't cut through one.
-  const end = value.codePointAt(SHOWN - 1) > 0xffff ? SHOWN - 1 : SHOWN;
+  // Don't split a surrogate pair.
+  const end = value.codePointAt(PREVIEW_LENGTH - 1) > 0xffff ? PREVIEW_LENGTH - 1 : PREVIEW_LENGTH;
   return h("details", { class: "long", ontoggle: (event) => {
     const shown = event.currentTarget.lastElementChild;
     if (event.currentTarget.open && !shown.textContent) shown.textContent = value;
@@ -108,19 +108,19 @@ export function text(value, kind = "value") {
 
 /** A key, as a link to its page. */
 export function keyLink(key) {
-  const shown = key.length > SHOWN ? `${key.slice(0, SHOWN)}…` : key;
-  return h("a", { href: `#/keys?key=${encodeURIComponent(key)}`, class: "key", title: key.length > SHOWN ? key : null },
+  const shown = key.length > PREVIEW_LENGTH ? `${key.slice(0, PREVIEW_LENGTH)}…` : key;
+  return h("a", { href: `#/keys?key=${encodeURIComponent(key)}`, class: "key", title: key.length > PREVIEW_LENGTH ? key : null },
     bdi("", shown));
 }
 
-/** A write's name, as a link to its receipt. The middle part, the run of its node, is cut. */
+/** Returns a link to a write's receipt. The link shows the dot with a shortened incarnation. */
 export function writeLink(dot) {
   const [node, run, number] = dot.split(".");
   return h("a", { href: `#/write/${encodeURIComponent(dot)}`, class: "dot", title: dot, "aria-label": `write ${dot}` },
     `${node}.${run.slice(0, 4)}….${number}`);
 }
 
-/** Words of an error for the reader. */
+/** Returns an alert with the error's message. */
 export function problem(error) {
   return h("p", { class: "problem", role: "alert" }, error.message);
 }

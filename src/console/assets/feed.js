@@ -1,19 +1,19 @@
-// The view "Live feed": what becomes visible on this node, as it does.
+// The view "Feed": writes as they become visible on this node.
 
 import * as api from "./api.js";
 import { h, keyLink, render, text, writeLink } from "./dom.js";
 import { Stream } from "./live.js";
 import { count, nodeName, when } from "./words.js";
 
-/** Changes that are kept; the oldest go first. */
-const KEPT = 200;
-/** Entries of one write that are shown. */
-const ENTRIES = 20;
-/** The page is drawn anew at most so often. */
+/** How many changes the feed keeps. It drops the oldest first. */
+const MAX_CHANGES = 200;
+/** How many entries of one write the feed shows. */
+const MAX_ENTRIES = 20;
+/** The minimum time between two redraws. */
 const DRAW_MS = 250;
 const STOPPING = "This node is stopping.";
-const WITHDRAWN = "The token is not good for this any more.";
-/** What is answered to a cursor that is no more: of another node, or too old. */
+const WITHDRAWN = "The token no longer allows this feed.";
+/** The statuses for a cursor that is too old or belongs to another node. */
 const GONE = [400, 410];
 
 export class Feed {
@@ -47,7 +47,7 @@ export class Feed {
       this.#state, this.#list);
     this.#stream = new Stream({
       url: () => api.watchPath({ prefix: this.#prefix, after: this.#cursor }),
-      // A word comes at least each 15 s.
+      // The node sends an event at least every 15 s.
       quiet_ms: 40_000,
       events: {
         start: (_, cursor) => this.#at(cursor, [STOPPING, WITHDRAWN].includes(this.#note) ? "" : this.#note),
@@ -55,10 +55,10 @@ export class Feed {
         cursor: (_, cursor) => this.#at(cursor, this.#note),
         reset: () => {
           this.#cursor = null;
-          this.#note = "This node was caught up by another's whole state; what changed with it is not in the feed, which goes on from now.";
+          this.#note = "This node received a state transfer. The feed omits those changes and continues with new writes.";
         },
         closed: ({ reason }) => {
-          if (reason === "too-slow") this.#note = "This page was too slow; it goes on where it was.";
+          if (reason === "too-slow") this.#note = "This page was too slow; the feed resumes where it stopped.";
           else this.#note = reason === "token-withdrawn" ? WITHDRAWN : STOPPING;
         },
       },
@@ -95,7 +95,7 @@ export class Feed {
 
   #toggle() {
     this.#paused = !this.#paused;
-    this.#pause.textContent = this.#paused ? "Go on" : "Pause";
+    this.#pause.textContent = this.#paused ? "Resume" : "Pause";
     if (this.#paused) this.#stream.close();
     else this.#stream.open();
     this.#draw();
@@ -109,7 +109,7 @@ export class Feed {
 
   #add(change, cursor) {
     this.#changes.unshift(change);
-    this.#changes.length = Math.min(this.#changes.length, KEPT);
+    this.#changes.length = Math.min(this.#changes.length, MAX_CHANGES);
     this.#total += 1;
     this.#at(cursor, "");
   }
@@ -117,11 +117,11 @@ export class Feed {
   #down(error) {
     this.#up = false;
     this.#refused = error.status ? error : null;
-    // Trying again does not mend a cursor that is gone.
+    // A retry with this cursor would fail again.
     if (this.#cursor !== null && GONE.includes(error.status)) {
       this.#cursor = null;
       this.#refused = null;
-      this.#note = "What came meanwhile is too long ago to be shown: the feed goes on from now.";
+      this.#note = "The missed writes are too old to be shown. The feed continues with new writes.";
     }
     this.#later();
   }
@@ -135,10 +135,10 @@ export class Feed {
 
   #draw() {
     const state = this.#paused
-      ? "Paused. What comes meanwhile is shown when you go on."
+      ? "Paused. New writes appear when you resume."
       : this.#refused ? this.#refused.message
       : !this.#up ? "Connecting to the feed."
-      : this.#total ? `${count(this.#total, "write")} since the feed began${this.#total > KEPT ? `, the last ${KEPT} are shown` : ""}.` : "Nothing yet. Writes appear here as they come.";
+      : this.#total ? `${count(this.#total, "write")} since the feed began${this.#total > MAX_CHANGES ? `, the last ${MAX_CHANGES} are shown` : ""}.` : "Nothing yet. Writes appear here as they come.";
     this.#state.className = this.#refused && !this.#paused ? "problem" : "muted";
     render(this.#state, [this.#note, state].filter(Boolean).join(" "));
     render(this.#list, this.#changes.map(item));
@@ -146,9 +146,9 @@ export class Feed {
 }
 
 function item({ dot, node, written_at, entries }) {
-  const shown = entries.slice(0, ENTRIES);
+  const shown = entries.slice(0, MAX_ENTRIES);
   return h("li", { "data-key": dot }, h("p", { class: "muted" }, when(written_at, { millis: true }), " on ", h("b", {}, nodeName(node)), ", ", writeLink(dot)),
     shown.map(({ key, value, replaces }) => h("p", { class: "entry" }, keyLink(key), value === null ? h("i", { class: "muted" }, " deleted") : [" = ", text(value)],
       replaces.length > 1 ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null)),
-    entries.length > ENTRIES ? h("p", { class: "muted" }, `and ${count(entries.length - ENTRIES, "more key")}`) : null);
+    entries.length > MAX_ENTRIES ? h("p", { class: "muted" }, `and ${count(entries.length - MAX_ENTRIES, "more key")}`) : null);
 }

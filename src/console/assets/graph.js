@@ -1,4 +1,4 @@
-// The cluster drawn: nodes on a circle, a line for each pair, two arrows where the directions differ.
+// Draws the cluster: nodes on a circle, a line for each pair, and two arrows if the directions differ.
 
 import { pairs } from "./cluster.js";
 import { s } from "./dom.js";
@@ -6,8 +6,8 @@ import { bytes, duration, plain } from "./words.js";
 
 const WIDTH = 460;
 const MIDDLE = WIDTH / 2;
-/** In larger clusters lines tell nothing one by one: what waits there is in the table. */
-const LABELLED = 5;
+/** The largest cluster whose links get labels. Larger clusters show waiting writes only in the table. */
+const MAX_LABELLED_NODES = 5;
 
 export function graph(cluster) {
   const number = cluster.nodes.length;
@@ -16,17 +16,17 @@ export function graph(cluster) {
   const radius = number > 6 ? 20 : 27;
   const at = new Map(cluster.nodes.map((node, index) => [node, places[index]]));
   const lines = pairs(cluster);
-  // What is wrong is drawn over what is right.
+  // Draw failed links on top of working ones.
   const order = ["up", "unknown", "cut", "one-way"];
   lines.sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state));
-  const labels = number > LABELLED ? [] : lines.flatMap((pair) => [label(pair.there, at, radius), label(pair.back, at, radius)]);
-  return s("svg", { viewBox: `0 0 ${WIDTH} ${height}`, role: "img", class: `graph ${number > LABELLED ? "large" : ""}`, "aria-label": summary(lines) },
+  const labels = number > MAX_LABELLED_NODES ? [] : lines.flatMap((pair) => [label(pair.there, at, radius), label(pair.back, at, radius)]);
+  return s("svg", { viewBox: `0 0 ${WIDTH} ${height}`, role: "img", class: `graph ${number > MAX_LABELLED_NODES ? "large" : ""}`, "aria-label": summary(lines) },
     s("defs", {}, ["up", "cut", "unknown"].map(arrowhead)),
     lines.map((pair) => line(pair, at.get(pair.a), at.get(pair.b), radius)), labels,
     cluster.nodes.map((node) => circle(node, at.get(node), radius, number)));
 }
 
-/** Where the nodes are; `out` is the way from the middle of the drawing, where there is room for words. */
+/** Returns the positions of the nodes. `out` points away from the centre, towards the room for labels. */
 function place(number, height) {
   if (number === 1) return [{ x: MIDDLE, y: height / 2, out: { x: 0, y: 1 } }];
   if (number === 2) return [{ x: 90, y: height / 2, out: { x: 0, y: 1 } }, { x: WIDTH - 90, y: height / 2, out: { x: 0, y: 1 } }];
@@ -52,7 +52,7 @@ function arrowhead(state) {
     s("path", { d: "M0 1 8 4 0 7z" }));
 }
 
-/** The line between two circles, `aside` to its right, from edge to edge. */
+/** Returns the line between the edges of two circles, shifted to the right by `aside`. */
 function segment(from, to, radius, aside) {
   const [dx, dy] = [to.x - from.x, to.y - from.y];
   const length = Math.hypot(dx, dy);
@@ -89,9 +89,9 @@ function cross({ x, y }) {
     s("path", { d: `M${x - 4} ${y - 4}l8 8m0 -8l-8 8` }));
 }
 
-/** What waits at the start of a link: beside it, on its outer side. */
+/** Returns the label with a link's waiting writes. It sits near the source node, on the outer side. */
 function label(link, at, radius) {
-  if (!link.said?.ops_to_ship || link.state === "unknown") return null;
+  if (!link.reported?.ops_to_ship || link.state === "unknown") return null;
   const [from, to] = [at.get(link.from), at.get(link.to)];
   const { point, length } = segment(from, to, radius, 0);
   const beside = point(Math.min(radius + 52, length / 2));
@@ -100,12 +100,12 @@ function label(link, at, radius) {
   const [x, y] = [beside.x + (14 * out.x) / size, beside.y + (22 * out.y) / size];
   const anchor = out.x / size < -0.4 ? "end" : out.x / size > 0.4 ? "start" : "middle";
   return s("g", { "data-key": `label ${link.key}`, class: `waits ${link.state}` },
-    s("text", { x, y: y - 6, "text-anchor": anchor }, `${plain(link.said.ops_to_ship)} ${link.said.ops_to_ship === 1 ? "waits" : "wait"}`),
-    s("text", { x, y: y + 8, "text-anchor": anchor }, bytes(link.said.bytes_to_ship)));
+    s("text", { x, y: y - 6, "text-anchor": anchor }, `${plain(link.reported.ops_to_ship)} ${link.reported.ops_to_ship === 1 ? "waits" : "wait"}`),
+    s("text", { x, y: y + 8, "text-anchor": anchor }, bytes(link.reported.bytes_to_ship)));
 }
 
 function circle(node, { x, y, out }, radius, number) {
-  const words = node.self ? "this node" : node.facts === null ? "nothing known" : node.fresh ? "" : `${number > LABELLED ? "" : "as of "}${duration(node.age_ms)} ago`;
+  const words = node.self ? "this node" : node.facts === null ? "nothing known" : node.fresh ? "" : `${number > MAX_LABELLED_NODES ? "" : "as of "}${duration(node.age_ms)} ago`;
   const name = node.node === null ? "?" : number > 6 ? String(node.node) : node.name;
   const state = `${node.self ? "self" : ""} ${node.fresh ? "" : "stale"} ${node.facts?.read_only ? "failed" : ""}`;
   const anchor = out.x < -0.6 && number > 3 ? "end" : out.x > 0.6 && number > 3 ? "start" : "middle";

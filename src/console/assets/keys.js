@@ -1,4 +1,4 @@
-// The view "Keys": which there are, what one holds, and setting and deleting it.
+// The view "Keys": lists keys, and shows, sets or deletes one key.
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
@@ -13,13 +13,13 @@ export class Keys {
   #prefix = "";
   #found = [];
   #next = null;
-  /** How often the list was asked for: only the last answer counts. */
-  #asked = 0;
+  /** Counts the requests for the list. Only the answer to the last one is used. */
+  #requestCount = 0;
   #key = null;
   #held = null;
   #error = null;
-  /** What came of the last try to write; that a read went well does not take it back. */
-  #unwritten = null;
+  /** The error of the last write. A successful read does not clear it. */
+  #writeError = null;
   #seen = "";
   #changed = false;
   #confirming = false;
@@ -46,7 +46,7 @@ export class Keys {
           h("form", { class: "line", onsubmit: search }, h("label", { for: "key-prefix" }, "Keys that begin with"), this.#input,
             h("button", { type: "submit" }, "Show")),
           this.#list,
-          h("form", { class: "line", onsubmit: open }, h("label", { for: "new-key" }, "Open or make the key"), newKey,
+          h("form", { class: "line", onsubmit: open }, h("label", { for: "new-key" }, "Open or create a key"), newKey,
             h("button", { type: "submit" }, "Open"))),
         this.#one));
   }
@@ -60,7 +60,7 @@ export class Keys {
     if (!sameKey) {
       Object.assign(this.#field, { value: "" });
       this.#held = null;
-      this.#unwritten = null;
+      this.#writeError = null;
       this.#confirming = false;
     }
     this.#load();
@@ -72,7 +72,7 @@ export class Keys {
     this.#shown = false;
   }
 
-  /** Looks again when anything became visible on this node; always, where there are no news of that. */
+  /** Reloads if this node's data has changed, or if `cluster` is null and so changes are unknown. */
   update(cluster) {
     const seen = cluster && JSON.stringify(cluster.self.facts.vector);
     const changed = !cluster || seen !== this.#seen;
@@ -82,21 +82,21 @@ export class Keys {
 
   async #load(after = "") {
     const prefix = this.#prefix;
-    const asked = ++this.#asked;
+    const requestCount = ++this.#requestCount;
     let error = null;
     try {
       const page = await api.keys({ prefix, after, limit: PAGE });
-      // A page belongs behind those that were there when it was asked for.
-      if (asked !== this.#asked) return;
+      // Ignore the answer if a newer request has started.
+      if (requestCount !== this.#requestCount) return;
       this.#found = after ? [...this.#found, ...page.keys] : page.keys;
       this.#next = page.next;
     } catch (caught) {
-      if (asked !== this.#asked) return;
+      if (requestCount !== this.#requestCount) return;
       error = caught;
-      // What the token was for before, or with another prefix, is not what was asked for.
+      // Drop the keys that were loaded with another token or prefix.
       if (error.isForbidden) [this.#found, this.#next] = [[], null];
     }
-    const none = prefix ? "No key begins so." : "There is no key yet.";
+    const none = prefix ? "No key has this prefix." : "There is no key yet.";
     render(this.#list, error ? problem(error) : this.#found.length ? null : h("p", { class: "muted" }, none),
       this.#found.length ? h("ul", { class: "keys" }, this.#found.map((found) => this.#item(found))) : null,
       this.#next === null ? null : h("p", {}, h("button", { type: "button", onclick: () => this.#load(this.#next) }, "Show more")));
@@ -119,7 +119,7 @@ export class Keys {
     try {
       const held = await api.read(key);
       if (key !== this.#key) return;
-      // What was typed belongs to what was seen: show that something else is there now, but don't take it as seen.
+      // If the user has edited the value, report the change but keep the old context: a save must not replace unseen values.
       const dots = (of) => of.siblings.map((sibling) => sibling.dot).join(" ");
       const first = this.#held === null;
       this.#changed = !first && this.#field.value !== this.#shownValue() && dots(held) !== dots(this.#held);
@@ -135,7 +135,7 @@ export class Keys {
     this.#drawOne();
   }
 
-  /** As a field shows it: there a line ends in one way only. */
+  /** Returns the first value with normalized line endings, as a textarea holds it. */
   #shownValue() {
     return (this.#held?.siblings[0]?.value ?? "").replace(/\r\n?/g, "\n");
   }
@@ -153,11 +153,11 @@ export class Keys {
     render(this.#one, h("h2", { "data-key": `title ${key}`, tabindex: -1 }, text(key, "key")),
       this.#error ? problem(this.#error) : null,
       held ? this.#values(held) : null,
-      this.#changed ? h("p", { class: "notice", role: "status" }, "The key holds something else by now. Saving replaces only what you see here. ",
+      this.#changed ? h("p", { class: "notice", role: "status" }, "The key has changed. Saving replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew() }, "Show what it holds now")) : null,
       held ? h("form", { onsubmit: save }, h("label", { for: "key-value" }, held.siblings.length ? "New value" : "Value"), this.#mounted(),
         h("p", { class: "line" }, h("button", { type: "submit", class: "main" }, "Save"), this.#deletion())) : null,
-      this.#unwritten ? problem(this.#unwritten) : null);
+      this.#writeError ? problem(this.#writeError) : null);
   }
 
   /** The field is made once: `render` finds it in place. */
@@ -168,13 +168,13 @@ export class Keys {
   #values(held) {
     if (!held.siblings.length) return h("p", { class: "muted" }, "It has no value.");
     const several = held.siblings.length > 1
-      ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")}: they were written without knowing of each other. Saving replaces all of them.`)
+      ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. Saving replaces all of them.`)
       : null;
     return [several, held.siblings.map((sibling) => h("div", { class: "held", "data-key": sibling.dot }, text(sibling.value),
       h("p", { class: "muted" }, "written on ", h("b", {}, nodeName(sibling.node)), " at ", when(sibling.written_at), ", ", writeLink(sibling.dot))))];
   }
 
-  /** Asked once more, with the focus on what changes nothing: a key pressed twice deletes nothing. */
+  /** Returns the delete button or its confirmation. "Keep" gets the focus, so a double key press deletes nothing. */
   #deletion() {
     if (!this.#held.siblings.length) return null;
     const ask = (confirming) => () => {
@@ -196,7 +196,7 @@ export class Keys {
 
   async #write(value) {
     const key = this.#key;
-    this.#unwritten = null;
+    this.#writeError = null;
     try {
       const written = await api.write(key, value, this.#held.context);
       this.#announce([value === null ? "Deleted " : "Saved ", keyLink(key), " by the write ", writeLink(written.dot), ", which goes to all nodes."]);
@@ -210,7 +210,7 @@ export class Keys {
       if (value === null) this.#one.querySelector("h2").focus();
     } catch (error) {
       if (key !== this.#key) return;
-      this.#unwritten = error;
+      this.#writeError = error;
       this.#drawOne();
     }
   }

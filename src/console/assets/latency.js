@@ -1,11 +1,11 @@
-// How long this node's writes take to reach each peer, over the last 15 minutes: one plot a peer, all of one scale.
+// Plots how long this node's writes took to reach each peer in the last 15 minutes. All plots share one scale.
 
 import * as api from "./api.js";
 import { h, render, s } from "./dom.js";
 import { count, nodeName, span, when } from "./words.js";
 
 const WINDOW_MS = 15 * 60_000;
-/** Steps this far apart are joined by a line. */
+/** A line joins points that are at most this far apart. */
 const JOINED_MS = 16_000;
 const [WIDTH, HEIGHT] = [420, 132];
 const [LEFT, RIGHT, TOP, BOTTOM] = [46, 8, 8, 20];
@@ -22,7 +22,7 @@ export class Latency {
 
   show() {
     this.#shown = true;
-    this.#ask();
+    this.#load();
   }
 
   hide() {
@@ -35,7 +35,7 @@ export class Latency {
     this.#draw();
   }
 
-  async #ask() {
+  async #load() {
     clearTimeout(this.#timer);
     if (!document.hidden) {
       try {
@@ -47,7 +47,7 @@ export class Latency {
       this.#draw();
     }
     const step = this.#answer?.step_ms ?? 5_000;
-    if (this.#shown) this.#timer = setTimeout(() => this.#ask(), Math.min(step, 5_000));
+    if (this.#shown) this.#timer = setTimeout(() => this.#load(), Math.min(step, 5_000));
   }
 
   #draw() {
@@ -58,8 +58,8 @@ export class Latency {
     const peers = [...(this.#answer?.peers ?? [])].sort((a, b) => (a.node ?? Infinity) - (b.node ?? Infinity));
     const scale = scaleOf(peers);
     render(this.element, h("h2", { id: "latency-title" }, "How long writes take to arrive"),
-      h("p", { class: "muted" }, "From when this node accepted a write until the other node said that it has it, last 15 minutes. ",
-        h("span", { class: "key p50" }, "half of them within"), " ", h("span", { class: "key p99" }, "99 of 100 within")),
+      h("p", { class: "muted" }, "The time from a write on this node to its acknowledgement by the other node, over the last 15 minutes. ",
+        h("span", { class: "key p50" }, "median"), " ", h("span", { class: "key p99" }, "p99")),
       this.#error ? h("p", { class: "problem" }, this.#error.message) : null,
       h("div", { class: "plots" }, peers.map((peer) => this.#plot(peer, scale))));
   }
@@ -82,8 +82,8 @@ export class Latency {
       this.#draw();
     };
     const name = nodeName(peer.node, peer.address);
-    return h("figure", { "data-key": key }, h("figcaption", {}, h("b", {}, `to ${name}`), " ", words(point)),
-      s("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", class: "plot", "aria-label": spoken(name, points),
+    return h("figure", { "data-key": key }, h("figcaption", {}, h("b", {}, `to ${name}`), " ", caption(point)),
+      s("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", class: "plot", "aria-label": ariaLabel(name, points),
         onpointermove: points.length ? moved : null, onpointerleave: left },
         this.#cut(peer, x), scale.marks.map((ms) => grid(scale, ms)), times(),
         curve(points, x, scale, "p99"), curve(points, x, scale, "p50"),
@@ -91,7 +91,7 @@ export class Latency {
         points.length ? null : s("text", { x: (LEFT + WIDTH) / 2, y: HEIGHT / 2, class: "none" }, "no writes arrived there")));
   }
 
-  /** Since when the link is cut, as a band. */
+  /** Returns a band that marks the time since the link was cut. */
   #cut(peer, x) {
     const link = this.#cluster.self.facts.links.find(({ to }) => to === peer.node);
     if (!link?.away_since) return null;
@@ -102,18 +102,18 @@ export class Latency {
   }
 }
 
-function words(point) {
+function caption(point) {
   if (!point) return "";
-  return h("span", { class: "muted" }, when(point.at), `: ${count(point.ops, "write")}, half within ${span(point.p50)}, 99 of 100 within ${span(point.p99)}`);
+  return h("span", { class: "muted" }, when(point.at), `: ${count(point.ops, "write")}, median ${span(point.p50)}, p99 ${span(point.p99)}`);
 }
 
-function spoken(name, points) {
+function ariaLabel(name, points) {
   if (!points.length) return `No writes of this node arrived at ${name} in the last 15 minutes.`;
   const slowest = points.reduce((worst, point) => (point.max > worst.max ? point : worst));
-  return `Writes to ${name}: last, half within ${span(points.at(-1).p50)}, 99 of 100 within ${span(points.at(-1).p99)}; the slowest took ${span(slowest.max)}.`;
+  return `Writes to ${name}: latest median ${span(points.at(-1).p50)}, p99 ${span(points.at(-1).p99)}; the slowest took ${span(slowest.max)}.`;
 }
 
-/** Powers of ten around what there is: a cut of minutes and milliseconds fit one picture. */
+/** Returns a logarithmic scale, so that milliseconds and minutes fit into one plot. */
 function scaleOf(peers) {
   const values = peers.flatMap((peer) => peer.points.flatMap(({ p50, p99 }) => [p50, p99]));
   const low = Math.floor(Math.log10(Math.max(0.1, Math.min(1, ...values))));
@@ -134,7 +134,7 @@ function times() {
   return [15, 10, 5, 0].map((minutes) => s("text", { x: at(minutes), y: HEIGHT - 5, class: minutes === 0 ? "x end" : minutes === 15 ? "x start" : "x" }, minutes ? `${minutes} min ago` : "now"));
 }
 
-/** A line through the points; where steps had no writes, none. A point without neighbours is a dot. */
+/** Returns a line through the points, with gaps where there were no writes. An isolated point becomes a dot. */
 function curve(points, x, scale, which) {
   const runs = [];
   for (const point of points) {

@@ -1,38 +1,38 @@
-// Server-sent events that come back by themselves: after a cut, after a silence, with another token, and when the page is
-// looked at again. Read by fetch: the browser's own EventSource can't send a token, and does not say what it was refused for.
+// A stream of server-sent events. It reconnects after a failure, a timeout or a new token, and when the page becomes
+// visible. It uses fetch, because EventSource can't send a token and does not report why a request failed.
 
 import * as api from "./api.js";
 import * as token from "./token.js";
 
-/** A pause between tries; and one after which a token may be for more than it was. */
+/** The delays before a retry: after a failure, and after a 403, since the token may gain the scope later. */
 const RETRY_MS = 1_000;
 const FORBIDDEN_MS = 15_000;
 
 export class Stream {
   #options;
-  /** Ends the connection that there is, or the try to have one. */
+  /** Aborts the current connection or connection attempt. */
   #stop = null;
   #timer = null;
-  #heard = 0;
+  #lastEventAt = 0;
   #wanted = false;
 
   /**
-   * `url()` is asked for each connection; `events` are handlers by name, given data and id; `quiet_ms` is the longest
-   * silence that is no cut; `up()` and `down(error)` are called as it works or does not.
+   * `url()` returns the path for each connection. `events` maps event names to handlers, which get the data and the id.
+   * `quiet_ms` is the idle timeout. The stream calls `up()` before each handler, and `down(error)` after each failure.
    */
   constructor(options) {
     this.#options = options;
-    // A hidden page lets go of its connection: a browser has six for a node, over all its tabs.
-    document.addEventListener("visibilitychange", () => this.#turn());
-    token.listen(() => this.#turn());
+    // A hidden page closes its connection, because all tabs of a browser share six connections to a node.
+    document.addEventListener("visibilitychange", () => this.#updateConnection());
+    token.listen(() => this.#updateConnection());
     setInterval(() => {
-      if (this.#stop && performance.now() - this.#heard > options.quiet_ms) this.#failed(new api.Refused("Nothing came for too long."));
+      if (this.#stop && performance.now() - this.#lastEventAt > options.quiet_ms) this.#failed(new api.ApiError("The stream timed out."));
     }, 500);
   }
 
   open() {
     this.#wanted = true;
-    if (!this.#stop) this.#turn();
+    if (!this.#stop) this.#updateConnection();
   }
 
   close() {
@@ -40,13 +40,13 @@ export class Stream {
     this.#disconnect();
   }
 
-  /** Begins anew, by the `url()` of now. */
+  /** Reconnects with the current `url()`. */
   reopen() {
     this.#disconnect();
     this.open();
   }
 
-  #turn() {
+  #updateConnection() {
     if (!this.#wanted) return;
     if (document.hidden || token.isWanted()) this.#disconnect();
     else this.#connect();
@@ -56,18 +56,18 @@ export class Stream {
     this.#disconnect();
     const stop = new AbortController();
     this.#stop = stop;
-    this.#heard = performance.now();
+    this.#lastEventAt = performance.now();
     try {
       const body = await api.events(this.#options.url(), stop.signal);
       const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-      const events = new Events();
-      this.#heard = performance.now();
+      const events = new EventParser();
+      this.#lastEventAt = performance.now();
       for (;;) {
         const { done, value } = await reader.read();
-        if (done) throw new api.Refused("The stream ended.");
+        if (done) throw new api.ApiError("The stream ended.");
         for (const event of events.of(value)) {
           if (stop !== this.#stop) return;
-          this.#take(event);
+          this.#dispatch(event);
         }
       }
     } catch (error) {
@@ -75,15 +75,15 @@ export class Stream {
     }
   }
 
-  #take({ name, data, id }) {
-    this.#heard = performance.now();
+  #dispatch({ name, data, id }) {
+    this.#lastEventAt = performance.now();
     const handler = this.#options.events[name];
     if (!handler) return;
     try {
       this.#options.up?.();
       handler(JSON.parse(data), id);
     } catch (error) {
-      // A bug of this page, not a cut.
+      // This is a bug in the page, not a connection failure.
       reportError(error);
     }
   }
@@ -96,21 +96,21 @@ export class Stream {
 
   #failed(error) {
     this.#disconnect();
-    this.#timer = setTimeout(() => this.#turn(), error.isForbidden ? FORBIDDEN_MS : RETRY_MS);
+    this.#timer = setTimeout(() => this.#updateConnection(), error.isForbidden ? FORBIDDEN_MS : RETRY_MS);
     this.#options.down?.(error);
   }
 }
 
-/** Events from a text that comes in pieces. Lines end with "\n", as this server writes them; an empty one ends an event. */
-class Events {
+/** Parses events from chunks of text. Lines end with "\n", as the node writes them; an empty line ends an event. */
+class EventParser {
   #line = "";
   #name = "";
   #data = null;
   #id = "";
 
-  /** Those that a piece completes. */
-  *of(piece) {
-    const lines = piece.split("\n");
+  /** Yields the events that this chunk completes. */
+  *of(chunk) {
+    const lines = chunk.split("\n");
     lines[0] = this.#line + lines[0];
     this.#line = lines.pop();
     for (const line of lines) {
@@ -127,7 +127,7 @@ class Events {
     const [, name, value] = /^([^:]*):? ?(.*)$/s.exec(line);
     if (name === "event") this.#name = value;
     else if (name === "data") this.#data = this.#data === null ? value : `${this.#data}\n${value}`;
-    // As of EventSource: an event without an id has that of the last with one.
+    // As in EventSource, an event without an id inherits the previous id.
     else if (name === "id") this.#id = value;
   }
 }

@@ -1,4 +1,4 @@
-// Puts the page together: the news of the cluster, which view is shown, and what is said when this node is lost.
+// Assembles the page: follows the cluster's status, switches between views, and reports a lost connection.
 
 import * as api from "./api.js";
 import { askForTokens } from "./ask.js";
@@ -16,10 +16,10 @@ import { plain, when } from "./words.js";
 
 const byId = (id) => document.getElementById(id);
 
-/** News comes at least every 2 s: after this long without any, the node is asked whether it is there. */
+/** The node sends its status at least every 2 s. After this much silence, the page checks whether the node answers. */
 const QUIET_MS = 5_000;
-/** Where the token is not for news, what is shown is asked for again so often. */
-const AGAIN_MS = 5_000;
+/** The polling interval of the current view if the token lacks the scope `status`. */
+const POLL_MS = 5_000;
 
 const views = {
   overview: new Overview(),
@@ -34,13 +34,13 @@ const views = {
 
 let current = null;
 let cluster = null;
-/** When the last news came; and since when the node is lost, by the page's clock. */
-let heard = null;
+/** When the last status arrived, and when the connection was lost, by the browser's clock. */
+let lastStatusAt = null;
 let lost = null;
-/** Why this page gets no news: its token is not for them. */
+/** The node's refusal, if the token lacks the scope `status`. */
 let forbidden = null;
 
-/** Tells everybody, also who does not see the page, what came of something that was done. */
+/** Shows the result of an action, and announces it to screen readers. */
 function announce(words) {
   const element = byId("announcement");
   element.className = "announcement";
@@ -50,8 +50,8 @@ function announce(words) {
   } }, "OK"));
 }
 
-function take(report) {
-  heard = new Date();
+function onStatus(report) {
+  lastStatusAt = new Date();
   forbidden = null;
   if (lost) {
     lost = null;
@@ -89,19 +89,19 @@ function drawVerdict() {
   if (line.textContent !== verdict) line.textContent = verdict;
 }
 
-/** What was so when the node was lost, or its news, is not what is. */
+/** Returns the summary line. Without a connection or a token, the line is marked as "Last known". */
 function verdictNow() {
   const unknown = (verdict) => ({ level: "unknown", verdict });
-  // The form says it.
+  // The token form already explains the situation.
   if (!cluster && token.isWanted()) return unknown("");
-  if (!cluster) return unknown(forbidden ? `No news of the cluster. ${forbidden.message}` : "Asking this node what it knows.");
+  if (!cluster) return unknown(forbidden ? `No cluster status. ${forbidden.message}` : "Loading the cluster's status.");
   const { level, verdict } = story(cluster);
   return lost || token.isWanted() ? unknown(`Last known: ${verdict}`) : { level, verdict };
 }
 
 function drawLiveness() {
-  const state = lost ? "lost" : token.isWanted() ? "wanting" : forbidden ? "forbidden" : heard ? "live" : "connecting";
-  const words = { lost: "no connection", wanting: "no token", forbidden: "no news", live: "live", connecting: "connecting" }[state];
+  const state = lost ? "lost" : token.isWanted() ? "wanting" : forbidden ? "forbidden" : lastStatusAt ? "live" : "connecting";
+  const words = { lost: "no connection", wanting: "no token", forbidden: "no status", live: "live", connecting: "connecting" }[state];
   const element = byId("liveness");
   element.dataset.state = state;
   if (element.textContent !== words) element.textContent = words;
@@ -109,26 +109,26 @@ function drawLiveness() {
   document.body.classList.toggle("is-lost", Boolean(lost) || token.isWanted());
 }
 
-/** The stream failed. Perhaps only it: then the page asks again and again instead. */
+/** Handles a failure of the stream. If plain requests still work, the page polls instead. */
 async function down(refused) {
   try {
     if (refused.isForbidden) throw refused;
-    take(await api.cluster());
+    onStatus(await api.cluster());
   } catch (error) {
     if (error.isForbidden) forbid(error);
     else if (!lost) {
-      lost = heard ?? new Date();
+      lost = lastStatusAt ?? new Date();
       const name = cluster?.self.name ?? "this node";
       render(byId("lost"), h("strong", {}, `This page has lost ${name}.`),
         ` It has not answered since `, when(lost.toISOString()), ". ",
-        cluster ? "What you see below was so then; it is not news of the cluster. " : "",
-        "The other nodes, and their pages, go on. Trying again each second.");
+        cluster ? "The page shows the last known state. " : "",
+        "You can use the page of another node. Trying again each second.");
     }
     draw();
   }
 }
 
-/** What is shown of the cluster would look like what is: it goes. */
+/** Removes the cluster's status from the page, because it would look current. */
 function forbid(error) {
   lost = null;
   forbidden = error;
@@ -138,9 +138,9 @@ function forbid(error) {
   document.title = "Causeway";
 }
 
-const news = new Stream({
+const statusStream = new Stream({
   url: () => "/cluster/events",
-  events: { cluster: take },
+  events: { cluster: onStatus },
   quiet_ms: QUIET_MS,
   down,
 });
@@ -194,7 +194,7 @@ byId("skip").onclick = (event) => {
 };
 addEventListener("hashchange", navigate);
 token.listen((isWanted) => {
-  // Who asks for a token is there.
+  // A node that asks for a token is reachable.
   if (isWanted) lost = null;
   draw();
 });
@@ -204,6 +204,6 @@ askForTokens(() => {
 });
 setInterval(() => {
   if (forbidden && !document.hidden) current.update(null);
-}, AGAIN_MS);
+}, POLL_MS);
 navigate();
-news.open();
+statusStream.open();

@@ -1,4 +1,4 @@
-// The view "Cluster": what is going on in sentences, the graph, nodes and links as tables, latency.
+// The view "Cluster": findings in sentences, the graph, tables of nodes and links, and latency.
 
 import * as api from "./api.js";
 import { since } from "./cluster.js";
@@ -8,24 +8,24 @@ import { Latency } from "./latency.js";
 import { story } from "./story.js";
 import { bytes, count, duration, plain, progress, span, when } from "./words.js";
 
-/** Past so many links only those are listed at first of which there is something to say. */
-const LISTED = 12;
-/** A cell that has nothing to say. */
+/** With more links than this, the table starts with only this node's links and those that need attention. */
+const MAX_LINKS = 12;
+/** The content of an empty cell. */
 const NOTHING = "–";
 
 export class Overview {
   #cluster = null;
   #all = false;
-  /** What a heal would bring to each peer of which that was asked: `{ answer }` or `{ error }`. */
+  /** The pending writes of each peer whose details are open: `{ answer }` or `{ error }`. */
   #pending = new Map();
   #latency = new Latency();
-  #statements = h("section", { "aria-label": "What is going on", class: "statements" });
+  #findings = h("section", { "aria-label": "What is going on", class: "statements" });
   #graph = h("section", { "aria-labelledby": "graph-title" });
   #nodes = h("section", { "aria-labelledby": "nodes-title" });
   #links = h("section", { "aria-labelledby": "links-title" });
 
   constructor() {
-    this.element = h("div", { class: "view" }, h("h1", { class: "unseen", tabindex: -1 }, "Cluster"), this.#statements,
+    this.element = h("div", { class: "view" }, h("h1", { class: "unseen", tabindex: -1 }, "Cluster"), this.#findings,
       h("div", { class: "columns" }, this.#graph, this.#nodes), this.#links, this.#latency.element);
   }
 
@@ -49,22 +49,22 @@ export class Overview {
   #draw() {
     const cluster = this.#cluster;
     if (!cluster) {
-      for (const part of [this.#statements, this.#graph, this.#nodes, this.#links]) render(part);
+      for (const part of [this.#findings, this.#graph, this.#nodes, this.#links]) render(part);
       return;
     }
-    const { statements } = story(cluster);
-    render(this.#statements, statements.map((statement) => this.#statement(statement)));
+    const { findings } = story(cluster);
+    render(this.#findings, findings.map((finding) => this.#finding(finding)));
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
     render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster));
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
 
-  #statement({ key, level, title, body, peers = [] }) {
+  #finding({ key, level, title, body, peers = [] }) {
     return h("article", { "data-key": key, class: `statement ${level}` }, h("h2", {}, title), h("p", {}, body),
       peers.filter((peer) => peer.node !== null).map((peer) => this.#heal(peer, peers.length > 1)));
   }
 
-  /** What the peer would get if the link were up now. Asked when it is opened, and again as it changes. */
+  /** Returns the details with the writes that the peer lacks. They load when opened, and reload when the count changes. */
   #heal(peer, oneOfMany) {
     const state = this.#pending.get(peer.node);
     const toggled = (event) => {
@@ -75,23 +75,23 @@ export class Overview {
         this.#refresh(peer.node, state);
       }
     };
-    const { said, state: way } = this.#cluster.link(this.#cluster.self, peer);
-    const waits = oneOfMany ? `${count(said.ops_to_ship, "write")} (${bytes(said.bytes_to_ship)}) for ${peer.name}. ` : "";
-    const question = way === "up" ? `What does ${peer.name} still get?` : `What would ${peer.name} get, if it were back now?`;
+    const { reported, state: way } = this.#cluster.link(this.#cluster.self, peer);
+    const waits = oneOfMany ? `${count(reported.ops_to_ship, "write")} (${bytes(reported.bytes_to_ship)}) for ${peer.name}. ` : "";
+    const question = way === "up" ? `What does ${peer.name} still lack?` : `What would ${peer.name} get, if it were back now?`;
     return h("details", { "data-key": peer.key, ontoggle: toggled, class: "heal" }, h("summary", {}, `${waits}${question}`),
-      h("div", {}, state ? healed(peer, state) : null));
+      h("div", {}, state ? pendingWrites(peer, state) : null));
   }
 
   async #refresh(peer, state) {
     const ops = this.#cluster.self.facts.links.find((link) => link.to === peer)?.ops_to_ship;
-    if (state.asking || state.ops === ops) return;
-    Object.assign(state, { asking: true, ops });
+    if (state.loading || state.ops === ops) return;
+    Object.assign(state, { loading: true, ops });
     try {
       Object.assign(state, { answer: await api.pending(peer), error: null });
     } catch (error) {
       Object.assign(state, { error, ops: null });
     }
-    state.asking = false;
+    state.loading = false;
     this.#draw();
   }
 
@@ -99,12 +99,12 @@ export class Overview {
     const cluster = this.#cluster;
     const order = { cut: 0, unknown: 1, up: 2 };
     const sorted = [...cluster.links].sort((a, b) => order[a.state] - order[b.state] || b.from.self - a.from.self);
-    const many = sorted.length > LISTED;
-    // That others don't reach what this node doesn't reach is said above.
-    const told = (to) => cluster.link(cluster.self, to)?.state === "cut";
-    const telling = (link) => link.from.self || (!told(link.to) && (link.state === "cut" || link.said?.ops_to_ship));
-    const rows = many && !this.#all ? sorted.filter(telling) : sorted;
-    const head = ["From", "To", "State", "Waits there for it", "Oldest", "Half of its writes arrive in", "99 of 100 in", "As of"];
+    const many = sorted.length > MAX_LINKS;
+    // The findings above already cover the nodes that this node can't reach.
+    const isUnreachable = (to) => cluster.link(cluster.self, to)?.state === "cut";
+    const isNotable = (link) => link.from.self || (!isUnreachable(link.to) && (link.state === "cut" || link.reported?.ops_to_ship));
+    const rows = many && !this.#all ? sorted.filter(isNotable) : sorted;
+    const head = ["From", "To", "State", "Waiting writes", "Oldest", "Median latency", "p99 latency", "As of"];
     const toggle = () => {
       this.#all = !this.#all;
       this.#draw();
@@ -134,7 +134,7 @@ function nodesTable(cluster) {
   return table(head, cluster.nodes.map((node) => {
     const facts = node.facts;
     const name = h("span", { title: node.address }, node.name, node.self ? h("small", {}, " this node") : null,
-      facts?.read_only ? h("small", { class: "bad" }, " takes no writes") : null,
+      facts?.read_only ? h("small", { class: "bad" }, " is read-only") : null,
       facts?.draining ? h("small", { class: "bad" }, " is being drained") : null);
     const cells = facts
       ? [name, plain(facts.keys), plain(facts.conflicts), bytes(facts.disk_bytes), when(facts.started), asOf(node)]
@@ -144,14 +144,14 @@ function nodesTable(cluster) {
 }
 
 function linkRow(cluster, link) {
-  const said = link.said;
+  const reported = link.reported;
   const old = link.state === "unknown" || link.inferred;
-  const latency = said?.latency_ms;
+  const latency = reported?.latency_ms;
   const cells = [
     link.from.name, link.to.name, linkState(cluster, link),
-    said?.state_transfer ? `whole state, ${progress(said.state_transfer)}`
-      : said ? (said.ops_to_ship ? `${count(said.ops_to_ship, "write")}, ${bytes(said.bytes_to_ship)}` : "nothing") : NOTHING,
-    said?.oldest_waiting ? when(said.oldest_waiting) : NOTHING,
+    reported?.state_transfer ? `state transfer, ${progress(reported.state_transfer)}`
+      : reported ? (reported.ops_to_ship ? `${count(reported.ops_to_ship, "write")}, ${bytes(reported.bytes_to_ship)}` : "nothing") : NOTHING,
+    reported?.oldest_waiting ? when(reported.oldest_waiting) : NOTHING,
     latency ? span(latency.p50) : NOTHING, latency ? span(latency.p99) : NOTHING, asOf(link.from),
   ];
   return { key: link.key, cells, level: old ? "stale" : link.state === "cut" ? "bad" : "" };
@@ -164,7 +164,7 @@ function linkState(cluster, link) {
     const oneWay = back.state === "up" ? ", one way only" : "";
     return [mark("cut", "cut"), " since ", when(link.since), ` (${duration(since(cluster, link.since))})${oneWay}`];
   }
-  if (link.state === "up") return mark("up", link.inferred ? "up: heard here" : "up");
+  if (link.state === "up") return mark("up", link.inferred ? "up: messages arrive here" : "up");
   if (link.last === null) return mark("unknown", "not known");
   const heard = link.heard ? [", nothing heard since ", when(link.heard)] : "";
   return [mark("unknown", "not known"), heard || `, was ${link.last}`];
@@ -176,14 +176,14 @@ function legend() {
     h("span", { class: "note" }, "An arrow points to where writes arrive."));
 }
 
-function healed(peer, { answer, error }) {
+function pendingWrites(peer, { answer, error }) {
   if (error) return h("p", { class: "problem" }, error.message);
-  if (!answer) return h("p", { class: "muted" }, "Asking.");
-  if (!answer.ops) return h("p", {}, `Nothing: ${peer.name} has all that is written here.`);
+  if (!answer) return h("p", { class: "muted" }, "Loading.");
+  if (!answer.ops) return h("p", {}, `Nothing: ${peer.name} has all writes of this node.`);
   const few = answer.ops_looked_at < answer.ops;
   return [
     h("p", {}, `${count(answer.ops, "write")}, ${bytes(answer.bytes)}`, answer.oldest ? [", the oldest from ", when(answer.oldest)] : "",
-      `. They write ${answer.keys.length === 1 ? "this key" : `these ${answer.keys.length} keys`}; only there can it get a second value, where both sides wrote:`,
+      `. They write ${answer.keys.length === 1 ? "this key" : `these ${answer.keys.length} keys`}. A conflict arises only if the other side wrote the same key:`,
       few ? ` (Keys of the first ${count(answer.ops_looked_at, "write")}.)` : ""),
     h("ul", { class: "keys" }, answer.keys.map(({ key, dot }) => h("li", { "data-key": key }, keyLink(key), " ", writeLink(dot)))),
     answer.keys_left_out ? h("p", { class: "muted" }, `and ${count(answer.keys_left_out, "more key")}`) : null,

@@ -1,12 +1,12 @@
-// The view "A write": its receipt. When it was accepted, which nodes have it since when, which lack it and why.
+// The view "Write": shows when a write was accepted, when it reached each node, and why a node lacks it.
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
 import { count, duration, nodeName, span, when } from "./words.js";
 
-/** The receipt is asked for at most so often while a node lacks the write. */
-const AGAIN_MS = 900;
-/** What was said so long ago is as good as said now. */
+/** The minimum time between two requests for the receipt, while a node lacks the write. */
+const POLL_MS = 900;
+/** A node report up to this age counts as current. */
 const FRESH_MS = 5_000;
 
 export class Receipt {
@@ -15,8 +15,8 @@ export class Receipt {
   #cluster = null;
   #answer = null;
   #error = null;
-  #asked = 0;
-  #asking = false;
+  #requestedAt = 0;
+  #loading = false;
   #input = h("input", { id: "dot", type: "text", autocomplete: "off", spellcheck: "false", size: 32, required: true });
   #body = h("div");
 
@@ -38,7 +38,7 @@ export class Receipt {
     }
     this.#dot = dot;
     this.#input.value = dot ?? "";
-    if (dot !== null) this.#ask();
+    if (dot !== null) this.#load();
     this.#draw();
   }
 
@@ -46,30 +46,30 @@ export class Receipt {
     this.#shown = false;
   }
 
-  /** Asks again while a node lacks it; `cluster` is null where there are no news. */
+  /** Reloads the receipt while a node lacks the write. `cluster` is null if the status is not available. */
   update(cluster) {
     this.#cluster = cluster;
     const everywhere = this.#answer?.nodes.every((node) => node.has);
-    // A refusal stays one, unless somebody could not be asked.
+    // A refusal is final, unless some nodes were unreachable.
     const refused = this.#error?.status && !this.#error.problem.not_asked?.length;
-    const due = performance.now() - this.#asked > AGAIN_MS;
-    if (this.#shown && this.#dot !== null && !everywhere && due && !refused) this.#ask();
+    const due = performance.now() - this.#requestedAt > POLL_MS;
+    if (this.#shown && this.#dot !== null && !everywhere && due && !refused) this.#load();
     if (this.#shown) this.#draw();
   }
 
-  async #ask() {
-    if (this.#asking) return;
+  async #load() {
+    if (this.#loading) return;
     const dot = this.#dot;
-    this.#asking = true;
-    this.#asked = performance.now();
+    this.#loading = true;
+    this.#requestedAt = performance.now();
     let [answer, error] = [null, null];
     try {
       answer = await api.receipt(dot);
     } catch (caught) {
       error = caught;
     }
-    this.#asking = false;
-    if (dot !== this.#dot) return this.#ask();
+    this.#loading = false;
+    if (dot !== this.#dot) return this.#load();
     this.#answer = answer ?? this.#answer;
     this.#error = error;
     this.#draw();
@@ -78,15 +78,15 @@ export class Receipt {
   #draw() {
     const answer = this.#answer;
     if (this.#dot === null) {
-      render(this.#body, h("p", { class: "lead" }, "Every write has a name, which its answer, the feed and each value show. Give one to see where it has arrived."));
+      render(this.#body, h("p", { class: "lead" }, "Enter the name (dot) of a write to see which nodes have it. You find the name in the feed and beside each value."));
       return;
     }
     if (!answer) {
-      render(this.#body, this.#error ? problem(this.#error) : h("p", { class: "muted" }, "Asking."));
+      render(this.#body, this.#error ? problem(this.#error) : h("p", { class: "muted" }, "Loading."));
       return;
     }
     render(this.#body, this.#error ? problem(this.#error) : null, this.#summary(answer), timeline(answer, this.#cluster?.at ?? Date.now()),
-      h("p", { class: "muted" }, "Each time is by the clock of the node that it stands beside: small differences between nodes can be those of their clocks."));
+      h("p", { class: "muted" }, "Each time comes from that node's own clock, so small differences can be clock skew."));
   }
 
   #summary(answer) {
@@ -108,13 +108,13 @@ export class Receipt {
   #trace(id) {
     if (!id) return "this write was not traced";
     const template = this.#cluster?.traces_url;
-    // Only what leads to a web page becomes a link.
+    // Only http and https URLs become links.
     if (!template || !/^https?:\/\//.test(template)) return h("code", {}, id);
     return h("a", { href: template.replaceAll("{trace_id}", encodeURIComponent(id)), target: "_blank", rel: "noopener noreferrer" }, "see its trace");
   }
 }
 
-/** A row a node: from when it was written until it was visible there, or until now where it is not. */
+/** Returns one row per node. Its bar runs from the write to its arrival there, or to the present if it has not arrived. */
 function timeline(answer, now) {
   const start = Date.parse(answer.written_at ?? answer.nodes.map((node) => node.visible_at).filter(Boolean).sort()[0] ?? now);
   const arrivals = answer.nodes.map((node) => (node.visible_at ? Date.parse(node.visible_at) - start : 0));
@@ -139,7 +139,7 @@ function row(node, index, took, longest, answer, now) {
 
 function arrived(node, took, answer) {
   const writer = node.node === answer.node;
-  if (!node.visible_at) return [h("span", { class: "state up" }, "has it"), "; since when is not known any more."];
+  if (!node.visible_at) return [h("span", { class: "state up" }, "has it"), "; the time of arrival is no longer known."];
   const after = writer || took < 0 ? "" : `, ${span(took)} after it was written`;
   return [h("span", { class: "state up" }, writer ? "accepted it" : "has it"), writer ? " at " : " since ", when(node.visible_at, { millis: true }), after, "."];
 }
@@ -153,12 +153,12 @@ function lacks(node, name, now) {
   const since = by.since ? [" since ", when(by.since), ` (${duration(now - Date.parse(by.since))})`] : "";
   const before = by.ops_before ? ` ${count(by.ops_before, "write")} ${by.ops_before === 1 ? "goes" : "go"} before it.` : "";
   const reason = {
-    away: [`: ${name} can't be reached`, since, ". It will be sent by itself when it's back.", before],
+    away: [`: ${name} can't be reached`, since, ". The write will be sent when the node is back.", before],
     behind: [": it is on its way.", before],
-    waits: [": it arrived there, and is shown as soon as the writes arrive that it was made after: ", by.waits_for.map((dot, index) => [index ? ", " : "", writeLink(dot)]), "."],
-    unknown: [": ", name, " has not said", since, "."],
+    waits: [": it arrived there, and waits for its dependencies: ", by.waits_for.map((dot, index) => [index ? ", " : "", writeLink(dot)]), "."],
+    unknown: [": ", name, " has not reported", since, "."],
   }[by.kind] ?? "";
-  // Of the others the sentence says it already.
+  // For the other kinds, `reason` already contains the detail.
   const detail = ["away", "unknown"].includes(by.kind) ? by.detail : "";
   return [state, asOf, reason, detail ? [h("br"), h("small", { class: "muted" }, detail)] : null];
 }

@@ -1,34 +1,34 @@
-// What is going on, in sentences: the worst first. Each has what is so, since when, what it means, and what happens next.
+// Describes the cluster in findings, the worst first. A finding says what happened, when, and what follows from it.
 
 import { FRESH_MS, since } from "./cluster.js";
 import { h } from "./dom.js";
 import { bytes, count, duration, list, progress, when } from "./words.js";
 
-/** More peers than this that can't be reached are told together. */
-const TOLD_ALONE = 2;
+/** If more peers than this are unreachable, they share one finding. */
+const MAX_SEPARATE_PEERS = 2;
 
-/** `{ verdict, level, statements: [{ key, level, title, body, peers }] }`; `peers` are those that something waits for. */
+/** Returns `{ verdict, level, findings: [{ key, level, title, body, peers }] }`. `peers` are nodes that may lack writes. */
 export function story(cluster) {
   const facts = cluster.self.facts;
   const others = cluster.nodes.filter((node) => !node.self);
   const cut = others.filter((node) => cluster.link(cluster.self, node).state === "cut");
-  const statements = [
+  const findings = [
     ...readOnly(cluster),
     ...damaged(cluster),
     ...unreachable(cluster, cut),
     ...cutElsewhere(cluster, cut),
-    ...catchingUp(cluster),
+    ...stateTransfers(cluster),
     ...waiting(cluster, cut),
     ...buffered(cluster),
     ...conflicts(facts),
     ...unheard(cluster, others, cut),
     ...versions(cluster),
   ];
-  return { ...verdict(cluster, statements, cut), statements };
+  return { ...verdict(cluster, findings, cut), findings };
 }
 
-/** One line for the whole. Without durations: it is read aloud when it changes. */
-function verdict(cluster, statements, cut) {
+/** Returns the summary line. It contains no durations, because screen readers read it aloud at each change. */
+function verdict(cluster, findings, cut) {
   const others = cluster.nodes.length - 1;
   const readonly = cluster.nodes.filter((node) => node.facts?.read_only);
   const parts = [];
@@ -50,8 +50,8 @@ function verdict(cluster, statements, cut) {
     ? [`${count(conflicts, "key")} ${conflicts === 1 ? "has" : "have"} conflicting values.`]
     : [];
   if (level) return { level, verdict: [...parts, ...more].join(" ") };
-  const waits = statements.some((statement) => statement.kind === "waiting");
-  const unknown = statements.some((statement) => statement.kind === "unheard");
+  const waits = findings.some((finding) => finding.kind === "waiting");
+  const unknown = findings.some((finding) => finding.kind === "unheard");
   if (!more.length && !waits && !unknown) {
     const all = others ? `${count(cluster.nodes.length, "node")}, every link up, nothing waits.` : "This is the only node; nothing waits.";
     return { level: "good", verdict: `All is well. ${all}` };
@@ -65,7 +65,7 @@ function readOnly(cluster) {
   return cluster.nodes.filter((node) => node.facts?.read_only).map((node) => ({
     key: `read-only ${node.key}`,
     level: "bad",
-    title: `${node.name} takes no writes: its disk failed.`,
+    title: `${node.name} is read-only: its disk failed.`,
     body: [`A commit to its disk failed. It still answers reads. Look at its disk and its log, then restart it. ${asOf(node)}`],
   }));
 }
@@ -76,8 +76,8 @@ function damaged(cluster) {
     level: "bad",
     title: `Data of ${node.name} is damaged on its disk.`,
     body: [
-      node.facts.damage.keys ? "Reads of some keys fail there until another node's whole state has taken their place, by itself. " : "",
-      node.facts.damage.log ? "It gives up its log to where it can't be read, by itself. " : "",
+      node.facts.damage.keys ? "Reads of some keys fail there until a state transfer repairs them automatically. " : "",
+      node.facts.damage.log ? "The node automatically trims its log up to the damaged write. " : "",
       asOf(node),
     ],
   }));
@@ -89,14 +89,14 @@ function asOf(node) {
 
 function unreachable(cluster, cut) {
   const all = cut.length > 1 && cut.length === cluster.nodes.length - 1;
-  if (all || cut.length > TOLD_ALONE) return [unreachableTogether(cluster, cut)];
+  if (all || cut.length > MAX_SEPARATE_PEERS) return [unreachableTogether(cluster, cut)];
   return cut.map((node) => {
     const link = cluster.link(cluster.self, node);
     return {
       key: `away ${node.key}`,
       level: "bad",
       title: [`${node.name} can't be reached from here since `, ago(cluster, link.since), "."],
-      body: [...waits(cluster, node, link.said), " ", ...around(cluster, node), h("br"), ...why(link.said)],
+      body: [...waits(cluster, node, link.reported), " ", ...otherRoutes(cluster, node), h("br"), ...why(link.reported)],
       peers: [node],
     };
   });
@@ -106,73 +106,73 @@ function ago(cluster, iso) {
   return [when(iso), ` (${duration(since(cluster, iso))})`];
 }
 
-function waits(cluster, node, said) {
-  if (!said.ops_to_ship) return ["Nothing waits for it so far. What is written meanwhile will be sent by itself when it's back."];
-  const amount = `${count(said.ops_to_ship, "write")} (${bytes(said.bytes_to_ship)})`;
-  const one = said.ops_to_ship === 1;
+function waits(cluster, node, reported) {
+  if (!reported.ops_to_ship) return ["Nothing waits for it so far. New writes will be sent when the node is back."];
+  const amount = `${count(reported.ops_to_ship, "write")} (${bytes(reported.bytes_to_ship)})`;
+  const one = reported.ops_to_ship === 1;
   return [
     h("strong", {}, `${amount} ${one ? "waits" : "wait"} for it`),
-    ...(said.oldest_waiting ? [`${one ? ", from " : ", the oldest from "}`, when(said.oldest_waiting)] : []),
-    `. ${one ? "It" : "They"} will be sent by ${one ? "itself" : "themselves"} when it's back.`,
+    ...(reported.oldest_waiting ? [`${one ? ", from " : ", the oldest from "}`, when(reported.oldest_waiting)] : []),
+    `. ${one ? "It" : "They"} will be sent when the node is back.`,
   ];
 }
 
-/** Whether others reach it, and whether it reaches this node. */
-function around(cluster, node) {
+/** Describes whether other nodes reach `node`, and whether `node` reaches this node. */
+function otherRoutes(cluster, node) {
   const others = cluster.nodes.filter((other) => !other.self && other !== node);
   const state = (other) => cluster.link(other, node).state;
   const reach = others.filter((other) => state(other) === "up").map((other) => other.name);
   const cut = others.filter((other) => state(other) === "cut").map((other) => other.name);
   const words = [];
-  // They need a while to notice a cut, as this node did.
+  // The other nodes need some time to notice a cut link.
   const noticed = since(cluster, cluster.link(cluster.self, node).since) > FRESH_MS;
   if (reach.length && noticed) words.push(`${list(reach)} can reach it: writes get there that way.`);
   if (cut.length) words.push(`${list(cut)} can't reach it either.`);
   if (cluster.link(node, cluster.self).state === "up") {
-    words.push(`The way back works: what ${node.name} sends arrives here. So the link is cut in one direction only.`);
+    words.push(`The way back works: messages from ${node.name} arrive here. So the link is cut in one direction only.`);
   } else {
-    words.push(`If ${node.name} runs, it goes on taking writes; keys written on both sides meanwhile can get two values.`);
+    words.push(`If ${node.name} runs, it still accepts writes; keys written on both sides meanwhile can get two values.`);
   }
   return [words.join(" ")];
 }
 
-function why(said) {
-  return said.why ? [h("span", { class: "muted" }, "What the last try met: ", h("bdi", {}, said.why))] : [];
+function why(reported) {
+  return reported.why ? [h("span", { class: "muted" }, "Last error: ", h("bdi", {}, reported.why))] : [];
 }
 
 function unreachableTogether(cluster, cut) {
   const links = cut.map((node) => cluster.link(cluster.self, node));
   const first = links.map((link) => link.since).sort()[0];
   const all = cut.length === cluster.nodes.length - 1;
-  const waiting = links.filter((link) => link.said.ops_to_ship);
+  const waiting = links.filter((link) => link.reported.ops_to_ship);
   return {
     key: "away many",
     level: "bad",
     title: [`${all ? `None of the ${cut.length} other nodes` : list(cut.map((node) => node.name), 12)} can${all ? "" : "'t"} be reached from here since `, ago(cluster, first), "."],
     body: [
-      all ? "It looks as if this node is the one that is cut off. It goes on taking reads and writes; keys written on both sides meanwhile can get two values. " : "",
+      all ? "It looks as if this node is the one that is cut off. It still accepts reads and writes; keys written on both sides meanwhile can get two values. " : "",
       waiting.length
-        ? "What waits for them will be sent by itself when they are back."
+        ? "The waiting writes will be sent when the nodes are back."
         : "Nothing waits for them so far.",
     ],
     peers: waiting.map((link) => link.to),
   };
 }
 
-/** Cut links that other nodes tell of, a statement for each node that they lead to. */
+/** Describes the cut links that other nodes report, with one finding for each target node. */
 function cutElsewhere(cluster, cut) {
   return cluster.nodes.filter((node) => !cut.includes(node)).flatMap((to) => {
     const links = cluster.links.filter((link) => link.to === to && link.state === "cut" && !link.from.self);
-    // That this node can't reach them says it: then the way back is not worth a statement.
-    const news = links.filter((link) => !(to.self && cut.includes(link.from)));
-    if (!news.length) return [];
-    const first = news.map((link) => link.since).sort()[0];
-    const waiting = news.reduce((sum, link) => sum + link.said.ops_to_ship, 0);
-    const oneWay = news.every((link) => cluster.link(to, link.from).state === "up");
+    // Skip links to this node from nodes that already have a finding as unreachable.
+    const cutLinks = links.filter((link) => !(to.self && cut.includes(link.from)));
+    if (!cutLinks.length) return [];
+    const first = cutLinks.map((link) => link.since).sort()[0];
+    const waiting = cutLinks.reduce((sum, link) => sum + link.reported.ops_to_ship, 0);
+    const oneWay = cutLinks.every((link) => cluster.link(to, link.from).state === "up");
     return [{
       key: `cut ${to.key}`,
       level: "bad",
-      title: [`${list(news.map((link) => link.from.name))} can't reach ${to.name}${to.self ? " (this node)" : ""} since `, ago(cluster, first), "."],
+      title: [`${list(cutLinks.map((link) => link.from.name))} can't reach ${to.name}${to.self ? " (this node)" : ""} since `, ago(cluster, first), "."],
       body: [
         oneWay ? "The other direction works: cut one way only. " : "",
         waiting ? `${count(waiting, "write")} ${waiting === 1 ? "waits" : "wait"} there for it. ` : "",
@@ -182,27 +182,27 @@ function cutElsewhere(cluster, cut) {
   });
 }
 
-/** Nodes that lack what is in no log any more, and get another's whole state. */
-function catchingUp(cluster) {
+/** Describes the nodes that are receiving a state transfer. */
+function stateTransfers(cluster) {
   return cluster.nodes.filter((node) => node.fresh && node.facts.catching_up).map((node) => ({
     key: `catching up ${node.key}`,
     kind: "waiting",
     level: "info",
-    title: `${node.name} is being caught up by node${node.facts.catching_up.peer}: ${progress(node.facts.catching_up)}.`,
-    body: ["It lacked writes that no log has any more, so it gets all keys. Until then it shows what it had, and takes writes."],
+    title: `${node.name} is receiving a state transfer from node${node.facts.catching_up.peer}: ${progress(node.facts.catching_up)}.`,
+    body: ["It lacked writes that no log has any more, so it gets all keys. Meanwhile it serves its old data and accepts writes."],
   }));
 }
 
-/** Ops that are on their way over links that work. A few are always under way. */
+/** Describes writes that are delayed on working links. Short delays are normal and are left out. */
 function waiting(cluster, cut) {
-  const links = cluster.links.filter((link) => link.from.self && link.state === "up" && link.said?.ops_to_ship);
-  const old = links.filter((link) => link.said.oldest_waiting && since(cluster, link.said.oldest_waiting) > 2_000);
+  const links = cluster.links.filter((link) => link.from.self && link.state === "up" && link.reported?.ops_to_ship);
+  const old = links.filter((link) => link.reported.oldest_waiting && since(cluster, link.reported.oldest_waiting) > 2_000);
   return old.filter((link) => !cut.includes(link.to)).map((link) => ({
     key: `waiting ${link.key}`,
     kind: "waiting",
     level: "info",
-    title: `${count(link.said.ops_to_ship, "write")} (${bytes(link.said.bytes_to_ship)}) ${link.said.ops_to_ship === 1 ? "is" : "are"} on the way to ${link.to.name}.`,
-    body: ["The link is up. The oldest is from ", ago(cluster, link.said.oldest_waiting), "."],
+    title: `${count(link.reported.ops_to_ship, "write")} (${bytes(link.reported.bytes_to_ship)}) ${link.reported.ops_to_ship === 1 ? "is" : "are"} on the way to ${link.to.name}.`,
+    body: ["The link is up. The oldest is from ", ago(cluster, link.reported.oldest_waiting), "."],
     peers: [link.to],
   }));
 }
@@ -211,8 +211,8 @@ function buffered(cluster) {
   return cluster.nodes.filter((node) => node.fresh && node.facts.delivery_buffer).map((node) => ({
     key: `buffer ${node.key}`,
     level: "info",
-    title: `${count(node.facts.delivery_buffer, "write")} arrived at ${node.name} before what ${node.facts.delivery_buffer === 1 ? "it follows" : "they follow"}.`,
-    body: ["They are shown there as soon as the writes arrive that they were made after. Nobody has to do anything."],
+    title: `${count(node.facts.delivery_buffer, "write")} arrived at ${node.name} before ${node.facts.delivery_buffer === 1 ? "its" : "their"} dependencies.`,
+    body: ["A write becomes visible when its dependencies arrive. No action is needed."],
   }));
 }
 
@@ -224,23 +224,23 @@ function conflicts(facts) {
     level: "warn",
     title: `${count(number, "key")} ${number === 1 ? "has" : "have"} more than one value.`,
     body: [
-      "They were written without knowing of each other. Nothing is lost: all values are kept until somebody chooses. ",
+      "The writes were concurrent. Nothing is lost: all values are kept until somebody chooses. ",
       h("a", { href: "#/conflicts" }, number === 1 ? "See and settle it" : "See and settle them"), ".",
     ],
   }];
 }
 
-/** Nodes whose facts are old or were never had, though the link to them is up. */
+/** Describes reachable nodes whose node report is stale or missing. */
 function unheard(cluster, others, cut) {
   const silent = others.filter((node) => !node.fresh && !cut.includes(node));
   return silent.map((node) => ({
     key: `unheard ${node.key}`,
     kind: "unheard",
     level: "warn",
-    title: node.facts ? `${node.name} has told nothing of itself for ${duration(node.age_ms)}.` : node.node === null ? `${node.name} has not been heard from yet.` : `${node.name} has told nothing of itself yet.`,
+    title: node.facts ? `${node.name} has sent no node report for ${duration(node.age_ms)}.` : node.node === null ? `${node.name} has not been heard from yet.` : `${node.name} has sent no node report yet.`,
     body: [node.node !== null
-      ? `What this page shows of it is ${node.facts ? "as old as that" : "what this node knows"}. Writes go there all the same.`
-      : "Has it been started, and is its address right? What is written here will be sent by itself once it answers."],
+      ? `This page shows ${node.facts ? "its last report" : "only what this node knows about it"}. Writes are still sent to it.`
+      : "Has it been started, and is its address right? Writes will be sent to it once it answers."],
   }));
 }
 
@@ -252,6 +252,6 @@ function versions(cluster) {
     key: "versions",
     level: "info",
     title: "The nodes run different versions.",
-    body: [`${list(known.map((node) => `${node.name}: ${node.facts.version}`), 12)}. Good during an update; not for long.`],
+    body: [`${list(known.map((node) => `${node.name}: ${node.facts.version}`), 12)}. This is normal during an upgrade.`],
   }];
 }

@@ -1,4 +1,4 @@
-// The chosen theme, set before anything is drawn. Without a choice the system's counts.
+// Sets the chosen theme before the first paint. The default is the system's theme.
 (() => {
   const root = document.documentElement;
   const set = (theme) => (theme === "light" || theme === "dark" ? (root.dataset.theme = theme) : delete root.dataset.theme);

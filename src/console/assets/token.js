@@ -1,11 +1,11 @@
-// The token of this tab, for nodes that want one: in the tab's session storage while it is good, and nowhere else. Each call
-// carries it in a header; a call that it is not good for waits here until there is another. Knows no element of the page.
+// Keeps this tab's token, in session storage only. Each call sends the token in a header. If the node rejects it, calls
+// wait here for a new one. This module does not touch the DOM.
 
 const NAME = "causeway-token";
 
-/** Empty: there is none. */
+/** Empty if there is no token. */
 let token = stored();
-/** While the node wants another than what there is: what whoever needs one waits for. */
+/** The promise that calls wait for while a new token is needed; otherwise null. */
 let wanted = null;
 let listeners = [];
 
@@ -13,7 +13,7 @@ function stored() {
   try {
     return sessionStorage.getItem(NAME) ?? "";
   } catch {
-    // Storage can be switched off: then it lasts as long as the page.
+    // If storage is disabled, the token lasts until the page is reloaded.
     return "";
   }
 }
@@ -28,46 +28,46 @@ function set(to) {
   }
 }
 
-export const isThere = () => token !== "";
+export const isPresent = () => token !== "";
 export const isWanted = () => wanted !== null;
 
-/** Is called whenever a token is wanted, and when there is one: with whether that is so, and whether there was one before. */
+/** Registers `listener(isWanted, hadToken)`. It runs when a token becomes necessary, and when the user has entered one. */
 export function listen(listener) {
   listeners.push(listener);
 }
 
-function tell(before) {
-  for (const listener of listeners) listener(isWanted(), before);
+function notify(hadToken) {
+  for (const listener of listeners) listener(isWanted(), hadToken);
 }
 
-/** The token to send now, or none; while another is wanted, waits for that. */
+/** Returns the token to send, which may be empty. Waits while a new token is needed. */
 export async function ready() {
   await wanted?.promise;
   return token;
 }
 
-/** The header by which a token is sent. */
+/** Returns the header that carries a token. */
 export const header = (sent) => (sent ? { Authorization: `Bearer ${sent}` } : {});
 
-/** The node does not know what it was sent, nothing being a token too. */
+/** Records that the node rejected the token `sent`, which may be empty. */
 export function refused(sent) {
-  // Another may have taken its place meanwhile.
+  // The user may have entered a new token in the meantime.
   if (wanted || sent !== token) return;
   wanted = Promise.withResolvers();
   set("");
-  tell(sent !== "");
+  notify(sent !== "");
 }
 
-/** Goes on with a token that the node knows. */
+/** Stores a valid token and resumes the waiting calls. */
 export function use(given) {
   const waiting = wanted;
   wanted = null;
   set(given);
   waiting?.resolve();
-  tell(false);
+  notify(false);
 }
 
-/** Forgets the token and all that was seen by it: nothing of a page is there after it was loaded anew. */
+/** Forgets the token, and reloads the page to clear all data that it shows. */
 export function forget() {
   set("");
   location.reload();

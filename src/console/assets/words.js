@@ -1,4 +1,4 @@
-// Numbers, times and names as people say them. A number and its unit stay on one line.
+// Formats numbers, times and names. A number and its unit stay on one line.
 
 import { h } from "./dom.js";
 
@@ -23,7 +23,7 @@ export function bytes(amount) {
   return `${(amount / 1000).toFixed(1)}\u00a0TB`;
 }
 
-/** How long, in the two units that matter at most. */
+/** Formats a duration with at most two units. */
 export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1000));
   if (seconds < 60) return `${seconds}\u00a0s`;
@@ -46,7 +46,7 @@ export function span(ms) {
 const clock = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
 const day = new Intl.DateTimeFormat("en", { day: "numeric", month: "short" });
 
-/** A time of day, with the date where that is not today's; `title` has all of it. */
+/** Formats a time, with the date unless it is today. The tooltip has the full time in UTC. */
 export function when(iso, { millis = false } = {}) {
   if (!iso) return h("span", { class: "muted" }, "unknown");
   const at = new Date(iso);
@@ -58,7 +58,7 @@ export function when(iso, { millis = false } = {}) {
     today ? shown : `${day.format(at)}${year} ${shown}`);
 }
 
-/** How far a node's whole state on its way to another is: "25 %, about 2 min left". How many keys there are is about right. */
+/** Formats the progress of a state transfer: "25 %, about 2 min left". `all_keys` is an estimate. */
 export function progress({ keys, all_keys, left_seconds }) {
   const percent = all_keys ? Math.min(99, Math.floor((100 * keys) / all_keys)) : 0;
   return `${percent}\u00a0%${left_seconds === null ? "" : `, about ${duration(left_seconds * 1000)} left`}`;
@@ -70,7 +70,7 @@ export function list(words, most = 4) {
   return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
 }
 
-/** A node's name: its id, or its address while it has never said its id. */
+/** Returns a node's name: its id, or its address while the id is unknown. */
 export function nodeName(id, address) {
   return id === null || id === undefined ? (address ?? "an unknown node").replace(/^https?:\/\//, "") : `node${id}`;
 }

@@ -28,7 +28,7 @@ async fn the_feed_shows_what_becomes_visible() {
     cluster.api(2).set("parcel", "delivered").await;
     cluster.until_equal(3).await;
     assert_eq!(browser.texts(".feed li").await.len(), 2, "it is paused");
-    browser.click("button", "Go on").await;
+    browser.click("button", "Resume").await;
     browser.until(".feed li", "parcel = delivered").await;
     assert_eq!(browser.texts(".feed li").await.len(), 3, "nothing is missing and nothing is there twice");
 
@@ -69,7 +69,7 @@ async fn the_feed_goes_on_where_it_was() {
     node.kill();
     fs::remove_dir_all(launch.data_dir(0)).unwrap();
     let node = launch.start_ready().await;
-    browser.until(".view", "What came meanwhile is too long ago to be shown").await;
+    browser.until(".view", "The missed writes are too old to be shown").await;
     browser.until("#liveness", "live").await;
     browser.until(".view", "3 writes since the feed began").await;
     node.api.set("parcel", "lost").await;

@@ -60,7 +60,7 @@ impl Locked {
 
 /// Waits until the page asks for a token, and types one.
 async fn give(browser: &Browser, token: &str) {
-    browser.until("#token h2", "This node wants a token").await;
+    browser.until("#token h2", "This node requires a token").await;
     browser.run("document.querySelector('#token-field').focus()", &[]).await;
     browser.keys(token).await;
     browser.press(Key::Enter).await;
@@ -74,7 +74,7 @@ async fn until_let_in(browser: &Browser) {
 /// Clicks the button, which reloads the page.
 async fn forget(browser: &Browser) {
     browser.click("#forget", "Forget the token").await;
-    browser.until("#token h2", "This node wants a token").await;
+    browser.until("#token h2", "This node requires a token").await;
     assert_eq!(browser.run("return sessionStorage.length", &[]).await, 0);
 }
 
@@ -100,7 +100,7 @@ async fn a_token_is_asked_for_kept_in_the_tab_and_forgotten() {
     let locked = Locked::start(&[]).await;
     let token = &locked.root.token;
     browser.open(&locked.node, "/#/feed").await;
-    browser.until("#token", "What the parts of this page need of its scopes:").await;
+    browser.until("#token", "The views need these scopes:").await;
     browser.until("#liveness", "no token").await;
     let field = "const at = document.activeElement; return [at.id, at.type, at.autocomplete, at.labels[0].innerText]";
     assert_eq!(browser.run(field, &[]).await, json!(["token-field", "password", "off", "Token"]));
@@ -138,7 +138,7 @@ async fn a_token_is_asked_for_kept_in_the_tab_and_forgotten() {
     browser.until("#verdict", "All is well").await;
     browser.new_tab().await;
     browser.open(&locked.node, "/").await;
-    browser.until("#token h2", "This node wants a token").await;
+    browser.until("#token h2", "This node requires a token").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +156,7 @@ async fn what_a_token_is_not_for_is_told_where_it_is_missing() {
     browser
         .until(
             "#verdict",
-            "No news of the cluster. The token is not for that: the token 'reader' has not the scope 'status'.",
+            "No cluster status. The token is not for that: the token 'reader' has not the scope 'status'.",
         )
         .await;
     browser.until("ul.keys", "cart/1").await;
@@ -185,7 +185,7 @@ async fn what_a_token_is_not_for_is_told_where_it_is_missing() {
 
     forget(&browser).await;
     give(&browser, &shop.token).await;
-    browser.until(".view .problem", "'shop' is not for all keys with the prefix ''. Ask for keys that begin as").await;
+    browser.until(".view .problem", "'shop' is not for all keys with the prefix ''. Enter a prefix").await;
     browser.run("document.querySelector('#feed-prefix').value = 'cart/'; document.querySelector('#feed-prefix').form.requestSubmit()", &[]).await;
     browser.until(".view", "Nothing yet.").await;
     browser.click("nav a", "Keys").await;
@@ -222,7 +222,7 @@ async fn a_token_is_exchanged_while_the_page_is_open() {
 
     locked.exchange(&[&next]).await;
     browser.click(".one button", "Save").await;
-    browser.until("#token-problem", "does not know the token any more that this page had").await;
+    browser.until("#token-problem", "This node no longer accepts your token.").await;
     browser.until("#liveness", "no token").await;
     browser.until("#verdict", "Last known: All is well.").await;
     assert_eq!(
