@@ -1,11 +1,11 @@
-# Three nodes and Jaeger on one host, and Prometheus when asked for: `docker compose up`, or `docker-compose up` of version 1.29.
-# Where images can't be pulled, `deploy/up` starts it.
+# Three nodes, Jaeger and an optional Prometheus on one host. Start them with `docker compose up`; docker-compose 1.29 works, too.
+# If images can't be pulled, use `deploy/up`.
 #
 # Two networks, so that `docker network disconnect replication node0` cuts a node off from its peers and from
 # nothing else:
-#   edge         the mapped ports, and the way to Jaeger
-#   replication  internal, peers only, addressed as CONTAINER.NETWORK: such a name resolves inside that network
-#                alone, so a node that was cut off can't be reached round over `edge`
+#   edge         the published ports, and the connection to Jaeger
+#   replication  internal, for peers only. Their names, CONTAINER.NETWORK, resolve only inside this network,
+#                so peers can't reach a disconnected node through `edge`
 
 x-node: &node
   image: &image ${CAUSEWAY_IMAGE:-causeway:local}
@@ -17,7 +17,7 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # No core dumps, in which the cluster's secret would be: one byte, as the node itself asks for (docs/security.md).
+  # Core dumps would contain the cluster's secret. A limit of one byte disables them; the node sets the same limit.
   ulimits: {core: 1}
   mem_limit: ${CAUSEWAY_MEMORY:-1g}
   pids_limit: 256
@@ -33,21 +33,21 @@ x-node: &node
 
 x-environment: &environment
   CAUSEWAY_CLUSTER: causeway
-  # The same for all nodes, each of them included.
+  # All nodes share this list, so it includes the node itself.
   CAUSEWAY_PEERS: "\
     0=http://node0.replication:7000,\
     1=http://node1.replication:7000,\
     2=http://node2.replication:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
-  # Containers on `edge` may say node0.edge, too.
+  # Containers on `edge` may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .edge
   CAUSEWAY_SECRET_FILE: /run/causeway/secret
   CAUSEWAY_TRACES_URL: http://localhost:16686/trace/{trace_id}
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-http://jaeger:4317}
 
 services:
-  # Runs before the nodes and ends: gives them the secret by which they know each other (docs/security.md). That is the one in
-  # deploy/secrets/cluster if somebody put one there, else the one in the volume, else a new one.
+  # Runs once before the nodes, and provides the cluster's secret (docs/security.md). It uses deploy/secrets/cluster if that
+  # file exists. Otherwise it keeps the secret in the volume, or creates one.
   secret:
     image: *image
     build:
@@ -56,7 +56,7 @@ services:
         PROFILE: ${CAUSEWAY_BUILD_PROFILE:-release}
     command: [secret, --group, --from, /deploy/secrets/cluster, /run/causeway/secret]
     volumes: ["secret:/run/causeway", "./deploy:/deploy:ro"]
-    # The group is that of the nodes. Only root with this capability can read a file that its owner keeps from others.
+    # Runs with the nodes' group. Root needs this capability to read another user's private file.
     network_mode: none
     user: "0:65532"
     cap_drop: [ALL]
@@ -67,7 +67,7 @@ services:
     mem_limit: 64m
     logging: *logging
 
-  # CAUSEWAY_PEER_LISTEN by name: connections are taken only at the address that the name stands for, so clients
+  # CAUSEWAY_PEER_LISTEN is a host name: the node accepts peers only at that name's address, so clients
   # on `edge` can't reach the replication endpoints.
   node0:
     <<: *node
@@ -102,12 +102,12 @@ services:
       CAUSEWAY_PEER_LISTEN: node2.replication:7000
       OTEL_SERVICE_NAME: node2
 
-  # The nodes don't wait for it and run as well without it.
+  # The nodes don't depend on Jaeger.
   jaeger:
     image: ${CAUSEWAY_JAEGER_IMAGE:-jaegertracing/jaeger:2.22.0}
-    # As many traces as its memory has room for.
+    # Limits the traces to a number that fits into memory.
     command: ["--set=extensions.jaeger_storage.backends.some_storage.memory.max_traces=50000"]
-    # Else it has traces of its own requests, too, and takes 10 s to stop.
+    # Without this, Jaeger traces its own requests and takes 10 s to stop.
     environment: {OTEL_TRACES_SAMPLER: always_off}
     container_name: jaeger
     networks: [edge]
@@ -118,7 +118,7 @@ services:
     mem_limit: 1g
     logging: *logging
 
-  # Only with the profile of its name: deploy/README.md.
+  # Starts only with the profile `prometheus`; see deploy/README.md.
   prometheus:
     profiles: [prometheus]
     image: ${CAUSEWAY_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
@@ -139,7 +139,7 @@ networks:
     name: replication
     internal: true
 
-# For services that an override file adds, in a cluster whose secret is in this file.
+# Lets the services of an override file mount the cluster's secret, if this file holds it.
 secrets:
   cluster-secret:
     file: ./deploy/secrets/cluster

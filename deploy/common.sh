@@ -1,11 +1,11 @@
 # shellcheck shell=bash disable=SC2034
-# Sourced by the scripts in deploy/ and deploy/offline/: what they say, what they need, and whether images can be
-# pulled. They run at the root of the repository.
+# Shared functions of the scripts in deploy/ and deploy/offline/: messages, prerequisites, and whether images can be
+# pulled. The scripts run in the root of the repository.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 
 node_image=${CAUSEWAY_IMAGE:-causeway:local}
-# The default stands in docker-compose.yml alone.
+# Only docker-compose.yml defines the default.
 jaeger_image=${CAUSEWAY_JAEGER_IMAGE:-$(sed -n 's/.*CAUSEWAY_JAEGER_IMAGE:-\([^}]*\)}.*/\1/p' docker-compose.yml)}
 jaeger_standin=causeway-jaeger-standin:local
 target=${CARGO_TARGET_DIR:-target}
@@ -20,7 +20,7 @@ fail() {
   exit 1
 }
 
-# What images and releases say of themselves.
+# The version and the revision that label images and releases.
 version() { sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1; }
 revision() { git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null || echo unknown; }
 
@@ -46,8 +46,8 @@ need_compose() {
   fi
 }
 
-# Whether images come from a registry. Asked once by pulling the one that is needed anyway; a 'no' is kept for an
-# hour. CAUSEWAY_IMAGES=pull or CAUSEWAY_IMAGES=local decides it beforehand.
+# Succeeds if images can be pulled. It tries to pull Jaeger's image, and remembers a failure for an
+# hour. CAUSEWAY_IMAGES=pull or CAUSEWAY_IMAGES=local skips the attempt.
 images_can_be_pulled() {
   local no=$target/deploy-no-registry
   case ${CAUSEWAY_IMAGES:-auto} in
@@ -65,13 +65,13 @@ images_can_be_pulled() {
   return 1
 }
 
-# small_image ARGUMENTS...: docker build for the images that only wrap a binary; says nothing unless it fails.
+# small_image ARGUMENTS...: builds an image that only wraps a binary. Prints nothing unless the build fails.
 small_image() {
   local output
   output=$(docker build --quiet "$@" 2>&1) || fail "docker build failed:" "$output"
 }
 
-# as_root COMMAND...: as it is when root, else through sudo if that asks no question.
+# as_root COMMAND...: runs the command as root. Other users need sudo without a password.
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi
 }

@@ -1,7 +1,7 @@
 # Three nodes on the hosts of a Docker Swarm, for `deploy/swarm`; deploy/README.md says how.
 #
-# One service a node. Three replicas of one service could have ids by their slots, but a slot that Swarm moves to another host
-# leaves its volume behind, and goes on there under the same id with nothing. So each node is tied to the host that has its label.
+# Each node is a separate service, tied by a label to the host with its volume. Replicas of one service would not work: if Swarm
+# moves a replica to another host, it starts there with the same id and an empty volume.
 #
 # Two networks, as in docker-compose.yml: clients are on `edge`, peers alone on `replication`, addressed as SERVICE.NETWORK, a name that
 # resolves inside that network only.
@@ -33,21 +33,21 @@ x-node: &node
 
 x-environment: &environment
   CAUSEWAY_CLUSTER: causeway
-  # The same for all nodes, each of them included.
+  # All nodes share this list, so it includes the node itself.
   CAUSEWAY_PEERS: "\
     0=http://node0.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000,\
     1=http://node1.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000,\
     2=http://node2.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
-  # Services on the network of clients may say node0.edge, too.
+  # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge}
   CAUSEWAY_SECRET_FILE: /run/secrets/causeway-secret
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-}
 
 x-deploy: &deploy
-  # A name stands for the task itself, not for an address that Swarm balances: CAUSEWAY_PEER_LISTEN is one of the task's.
+  # A service's name must resolve to the task, not to a virtual IP, because CAUSEWAY_PEER_LISTEN uses that address.
   endpoint_mode: dnsrr
-  # The old task has the volume until it has stopped. One that does not get healthy, or not for long, makes way for the one before.
+  # The old task must stop first, because it holds the volume. Swarm rolls back if the new task does not stay healthy.
   update_config:
     order: stop-first
     monitor: 10s
@@ -59,14 +59,14 @@ x-deploy: &deploy
     condition: any
     delay: 1s
   resources:
-    # What a node takes in a flood (docs/operations.md, Memory), and some.
+    # A node's peak memory (docs/operations.md, Memory) plus a margin.
     limits: {memory: "${CAUSEWAY_MEMORY:-1g}", pids: 256}
     reservations: {memory: "${CAUSEWAY_MEMORY:-1g}"}
 
 services:
   node0:
     <<: *node
-    # At the host itself: clients know which node they talk to, and each is reached as long as its host is.
+    # Published on the node's own host: clients know which node they use, and depend on no other host.
     ports: [{target: 8000, published: "${CAUSEWAY_PORT_0:-8000}", mode: host}]
     volumes: ["node0-data:/data"]
     environment:
@@ -104,7 +104,7 @@ services:
       <<: *deploy
       placement: {constraints: [node.labels.causeway.node2 == true]}
 
-# Attachable: so a node can be cut off by `docker network disconnect`, and a client be a container of its own.
+# Attachable, so that `docker network disconnect` can cut a node off, and standalone containers can be clients.
 networks:
   edge:
     name: ${CAUSEWAY_EDGE_NETWORK:-edge}

@@ -1,8 +1,8 @@
-# Each alert is raised by what it is about, and not before. promtool test rules deploy/prometheus/alerts-test.yml
+# Checks that each alert fires on its condition, and not earlier: promtool test rules deploy/prometheus/alerts-test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: nothing is raised by three nodes that are well
+  - name: three healthy nodes raise no alert
     interval: 1m
     input_series:
       - {series: 'up{job="causeway",instance="a"}', values: '1x120'}
@@ -38,7 +38,7 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 119m}
     alert_rule_test: []
 
-  - name: a node that is gone, and one that took no commit
+  - name: a node that is gone, and one with a failed commit
     interval: 1m
     input_series:
       - {series: 'up{job="causeway",instance="a"}', values: '1 0x10'}
@@ -62,8 +62,8 @@ tests:
               description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
               runbook: docs/alerts.md#causewayreadonly
 
-  # The targets of Kubernetes are pods: one that is gone is none any more, and one that is made anew has another address.
-  - name: pods that are gone, made anew, and hang
+  # In Kubernetes, targets are pods. A deleted pod is no longer a target, and a recreated pod has a new address.
+  - name: pods that are deleted, recreated, or hung
     interval: 1m
     input_series:
       - {series: 'up{job="causeway",namespace="a",pod="causeway-0",instance="10.0.0.10:8000"}', values: '1x20'}
@@ -77,7 +77,7 @@ tests:
       - {series: 'causeway_peer_away{job="causeway",namespace="a",pod="causeway-2",peer="node0"}', values: '_ _ _ 0x17'}
       - {series: 'causeway_peer_away{job="causeway",namespace="a",pod="causeway-2",peer="node1"}', values: '_ _ _ 1x17'}
       - {series: 'causeway_peer_away{job="causeway",namespace="a",pod="causeway-2",peer="node3"}', values: '_ _ _ 1x17'}
-      # Another cluster, in which there is a node of that name.
+      # Another cluster has a node with the same name.
       - {series: 'up{job="causeway",namespace="b",pod="causeway-1",instance="10.0.1.11:8000"}', values: '1x20'}
     alert_rule_test:
       - {alertname: CausewayNodeDown, eval_time: 2m}
@@ -166,7 +166,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a came upon damaged records"
+              summary: "a found damaged records"
               description: "They are repaired from its peers. What has damaged them is not: look at its disk."
               runbook: docs/alerts.md#causewaydamagefound
 
@@ -182,12 +182,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, of: self}
             exp_annotations:
-              summary: "a knows of two living processes with one node id (self)"
+              summary: "a reports a duplicate node id (self)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
               runbook: docs/alerts.md#causewaytwins
           - exp_labels: {severity: warning, instance: b, of: others}
             exp_annotations:
-              summary: "b knows of two living processes with one node id (others)"
+              summary: "b reports a duplicate node id (others)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
               runbook: docs/alerts.md#causewaytwins
       - {alertname: CausewayTwins, eval_time: 5m}
@@ -229,13 +229,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, peer: node1}
             exp_annotations:
-              summary: "What node1 lacks of a grows"
+              summary: "The backlog from a to node1 is growing"
               description: "The oldest op has waited for 14m 0s."
               runbook: docs/alerts.md#causewayopswait
-      # It is away: that says it all.
+      # The alert for the unreachable peer already covers this.
       - {alertname: CausewayPushesFail, eval_time: 30m}
 
-  - name: a peer that answers and takes nothing, or takes it late
+  - name: a peer that refuses writes, or acknowledges them late
     interval: 1m
     input_series:
       - {series: 'causeway_peer_away{instance="a",peer="node1"}', values: '0x30'}
@@ -258,7 +258,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, peer: node2}
             exp_annotations:
-              summary: "node2 has writes of a late: 99 of 100 within 3.96s"
+              summary: "Replication from a to node2 is slow: p99 is 3.96s"
               runbook: docs/alerts.md#causewayreplicationslow
 
   - name: limits
@@ -277,11 +277,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a holds many ops that wait for others: 60% of its buffer"
+              summary: "a holds many ops that wait for dependencies: 60% of its buffer"
               runbook: docs/alerts.md#causewaydeliverybufferfills
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "b holds many ops that wait for others: 70% of its buffer"
+              summary: "b holds many ops that wait for dependencies: 70% of its buffer"
               runbook: docs/alerts.md#causewaydeliverybufferfills
       - {alertname: CausewayOverloaded, eval_time: 1m}
       - alertname: CausewayOverloaded
@@ -308,7 +308,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "The disk of a is full within a day if it goes on like this"
+              summary: "The disk of a will be full within a day at this rate"
               runbook: docs/alerts.md#causewaydiskfills
       - {alertname: CausewayDiskLow, eval_time: 6h}
       - alertname: CausewayDiskLow
@@ -320,20 +320,20 @@ tests:
               description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
               runbook: docs/alerts.md#causewaydisklow
 
-  - name: who is refused
+  - name: refused peers
     interval: 1m
     input_series:
       - {series: 'causeway_peer_refusals_total{instance="a",reason="wrong-mac"}', values: '0x10 1x30'}
       - {series: 'causeway_peer_refusals_total{instance="a",reason="other-challenge"}', values: '0+2x40'}
     alert_rule_test:
       - {alertname: CausewayPeersRefused, eval_time: 10m}
-      # One is enough: none should be.
+      # A single refusal raises the alert.
       - alertname: CausewayPeersRefused
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, reason: wrong-mac}
             exp_annotations:
-              summary: "a refuses what peers, or who says to be one, send: wrong-mac"
+              summary: "a refuses unauthenticated peer requests: wrong-mac"
               description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
               runbook: docs/alerts.md#causewaypeersrefused
       - {alertname: CausewayPeersRefused, eval_time: 30m}
@@ -341,7 +341,7 @@ tests:
   - name: certificates and other files
     interval: 1m
     input_series:
-      # In ten days; b has none.
+      # The certificate of a expires in ten days; b has no certificate.
       - {series: 'causeway_tls_certificate_expires_timestamp_seconds{instance="a"}', values: '864000x6000'}
       - {series: 'causeway_tls_certificate_expires_timestamp_seconds{instance="b"}', values: '0x6000'}
       - {series: 'causeway_secret_file_bad{instance="a"}', values: '0x60'}

@@ -1,9 +1,9 @@
-# What somebody should look at. Each alert has its section in docs/alerts.md, and its test in alerts-test.yml.
+# Alerting rules. Each alert has a section in docs/alerts.md and a test in alerts-test.yml.
 groups:
   - name: causeway
     rules:
       - alert: CausewayNodeDown
-        # In Kubernetes a pod that is gone is no target any more: all others list that node and miss it, and no pod has its ordinal.
+        # In Kubernetes, a deleted pod is no longer a target. So also fire if all other nodes miss a node and no pod has its ordinal.
         expr: >
           up{job="causeway"} == 0
           or count by (job, namespace, peer) (causeway_peer_away{job="causeway", pod=~".+-[0-9]+", peer=~"node[0-9]+"} == 1)
@@ -46,7 +46,7 @@ groups:
         expr: increase(causeway_damaged_records_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} came upon damaged records"
+          summary: "{{ $labels.instance }} found damaged records"
           description: "They are repaired from its peers. What has damaged them is not: look at its disk."
           runbook: docs/alerts.md#causewaydamagefound
 
@@ -54,7 +54,7 @@ groups:
         expr: causeway_twins > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} knows of two living processes with one node id ({{ $labels.of }})"
+          summary: "{{ $labels.instance }} reports a duplicate node id ({{ $labels.of }})"
           description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
           runbook: docs/alerts.md#causewaytwins
 
@@ -89,7 +89,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "What {{ $labels.peer }} lacks of {{ $labels.instance }} grows"
+          summary: "The backlog from {{ $labels.instance }} to {{ $labels.peer }} is growing"
           description: "The oldest op has waited for {{ humanizeDuration $value }}."
           runbook: docs/alerts.md#causewayopswait
 
@@ -100,7 +100,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} has writes of {{ $labels.instance }} late: 99 of 100 within {{ humanizeDuration $value }}"
+          summary: "Replication from {{ $labels.instance }} to {{ $labels.peer }} is slow: p99 is {{ humanizeDuration $value }}"
           runbook: docs/alerts.md#causewayreplicationslow
 
       - alert: CausewayDeliveryBufferFills
@@ -110,7 +110,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} holds many ops that wait for others: {{ humanizePercentage $value }} of its buffer"
+          summary: "{{ $labels.instance }} holds many ops that wait for dependencies: {{ humanizePercentage $value }} of its buffer"
           runbook: docs/alerts.md#causewaydeliverybufferfills
 
       - alert: CausewayOverloaded
@@ -137,7 +137,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full within a day if it goes on like this"
+          summary: "The disk of {{ $labels.instance }} will be full within a day at this rate"
           runbook: docs/alerts.md#causewaydiskfills
 
       - alert: CausewayCertificateExpires
@@ -178,7 +178,7 @@ groups:
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses what peers, or who says to be one, send: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
           description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
           runbook: docs/alerts.md#causewaypeersrefused
 

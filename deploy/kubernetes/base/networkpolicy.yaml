@@ -1,5 +1,5 @@
-# Who may talk to the nodes, and whom they may talk to; nobody else. Kubelets' probes are let in always. Policies add up: for
-# clients of other namespaces, or for a collector of traces, an overlay adds one.
+# Allows only the traffic below, and the kubelet's probes. Policies are additive: an overlay can add a policy for
+# clients in other namespaces, or for a trace collector.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -31,7 +31,7 @@ spec:
               app.kubernetes.io/name: causeway
       ports:
         - port: peers
-    # Names: whoever serves them, also on the host itself.
+    # DNS, to any server, because the server may run on the host itself.
     - ports:
         - port: 53
           protocol: UDP

@@ -5,9 +5,9 @@ metadata:
   labels:
     app.kubernetes.io/name: causeway
 spec:
-  # One node would be enough to serve; that two are there keeps acks=majority answered.
+  # One node can serve clients, but acks=majority needs two.
   maxUnavailable: 1
-  # A node that is not ready, such as a drained one, must not keep its host from being emptied.
+  # A pod that is not ready, such as a drained node, must not block `kubectl drain` of its host.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -9,14 +9,14 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: causeway
-  # A client stays with its node: what it wrote is there at once, and a watch goes on where it was.
+  # A client stays with one node, so it sees its writes at once and can resume a watch.
   sessionAffinity: ClientIP
   ports:
     - name: clients
       port: 8000
       targetPort: clients
 ---
-# Each node by a name of its own, such as causeway-0.causeway-nodes: for peers, metrics, and who wants a certain one.
+# Gives each node a name, such as causeway-0.causeway-nodes, for peers, Prometheus, and clients that need a specific node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,7 +26,7 @@ metadata:
     app.kubernetes.io/component: nodes
 spec:
   clusterIP: None
-  # A node that is not ready has to be found by its peers and by who asks what is wrong with it.
+  # Peers and operators must reach a node even when it is not ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: causeway

@@ -10,12 +10,12 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: causeway
-  # No node needs another one to start: after a power cut all come up at once. Updates go one by one all the same.
+  # Nodes start independently, so all start at once after a power cut. Updates still replace one node at a time.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # CoreDNS may give out a node's old address for 30 s. When the others find the new one, catching up begins within a second, and takes
-  # as long as what was missed.
+  # CoreDNS may return a node's old address for 30 s. Replication resumes within a second after the peers get the new address. The
+  # time to catch up depends on how many writes the node missed.
   minReadySeconds: 40
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -25,10 +25,10 @@ spec:
       labels:
         app.kubernetes.io/name: causeway
     spec:
-      # Else the environment has a CAUSEWAY_PORT and more like it, for the service: no settings, so the start is refused.
+      # Service links would set variables such as CAUSEWAY_PORT, and a node refuses to start with unknown settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # 5 s before the signal (preStop), 5 s to stop in, and as much again.
+      # 5 s before the signal (preStop), 5 s to stop, and a margin.
       terminationGracePeriodSeconds: 15
       securityContext:
         runAsNonRoot: true
@@ -39,8 +39,8 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
-        # Two nodes that share a host are lost together. They do where there are fewer hosts than nodes, unless
-        # ../components/three-hosts says otherwise.
+        # Nodes that share a host fail together. They share one only if there are fewer hosts than nodes;
+        # ../components/three-hosts forbids that.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
@@ -74,7 +74,7 @@ spec:
               containerPort: 8000
             - name: peers
               containerPort: 7000
-          # Until it serves. A start takes under a second, but one that brings a large directory to a new format may take minutes.
+          # A start takes under a second, but converting a large data directory to a new format may take minutes.
           startupProbe:
             httpGet:
               path: /livez
@@ -82,8 +82,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # Of a process that hangs. A flood of connections may keep it from answering, too, and a restart would not end that: hence
-          # three minutes.
+          # Detects a hung process. It waits three minutes, because a flood of connections can also delay the answer, and a
+          # restart would not end the flood.
           livenessProbe:
             httpGet:
               path: /livez
@@ -91,7 +91,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 18
-          # Speaks of this node alone: one that is cut off stays in the service, and takes writes.
+          # Readiness does not depend on peers: a node that is cut off stays in the service and accepts writes.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -108,7 +108,7 @@ spec:
             requests:
               cpu: 500m
               memory: 1Gi
-            # What a node takes in a flood (docs/operations.md, Memory) and some. No limit on processors: it would only delay.
+            # A node's peak memory (docs/operations.md, Memory) plus a margin. A CPU limit would only add latency.
             limits:
               memory: 1Gi
           securityContext:
@@ -126,7 +126,7 @@ spec:
         - name: secret
           secret:
             secretName: causeway-secret
-            # Of root, and the group of the process.
+            # Readable by root and by the group of the process.
             defaultMode: 0440
             items:
               - key: secret

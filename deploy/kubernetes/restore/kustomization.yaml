@@ -1,5 +1,5 @@
-# Makes the volume of node 0 of a backup; ../README.md says when. Set the name of the file in restore.yaml, and here the namespace
-# and the image as your overlay does.
+# Creates the volume of node 0 from a backup; see ../README.md. Set the file name in restore.yaml. In this file, set the same
+# namespace and image as in your overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 

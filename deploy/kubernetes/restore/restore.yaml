@@ -1,4 +1,4 @@
-# The claim that the StatefulSet would make: of the same size and class.
+# This claim must have the same size and class as the claims of the StatefulSet.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -30,7 +30,7 @@ spec:
             - name: backup
               image: causeway:local
               imagePullPolicy: IfNotPresent
-              # The name of the job has the minute in it. What a try before this one left is replaced.
+              # The job's name contains the scheduled minute. A retry replaces the file of the failed attempt.
               args: [backup, --node, "causeway:8000", --force, /backups/$(JOB).backup]
               env:
                 - name: JOB

@@ -1,4 +1,4 @@
-# A backup every night, into a volume of its own. ../../restore puts one back.
+# Writes a backup to a separate volume every night. ../../restore restores a backup.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

@@ -1,4 +1,4 @@
-# Metrics for the Prometheus operator, which has to be in the cluster.
+# Lets the Prometheus operator scrape the nodes. The operator must be installed.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

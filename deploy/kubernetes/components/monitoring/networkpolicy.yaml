@@ -1,4 +1,4 @@
-# Metrics are on the port of the clients, so who may scrape may ask for more than metrics.
+# Metrics are on the client port, so this policy lets Prometheus reach the whole client API.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -5,12 +5,12 @@ metadata:
   labels:
     app.kubernetes.io/name: causeway
 spec:
-  # The alerts of deploy/prometheus ask for the job `causeway`.
+  # The alerts in deploy/prometheus expect the job `causeway`.
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
       app.kubernetes.io/name: causeway
-      # By this service those that are not ready are scraped, too.
+      # This service also includes the nodes that are not ready.
       app.kubernetes.io/component: nodes
   endpoints:
     - port: clients

@@ -1,4 +1,4 @@
-# Three nodes need three hosts: with fewer, pods stay pending. Without this, nodes share a host then.
+# Requires three hosts. With fewer hosts, pods stay pending instead of sharing one.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

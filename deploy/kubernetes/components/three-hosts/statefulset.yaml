@@ -6,7 +6,7 @@ spec:
   template:
     spec:
       topologySpreadConstraints:
-        # Both keys say which constraint of the base this belongs to.
+        # These two keys select the constraint of the base to patch.
         - topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           minDomains: 3

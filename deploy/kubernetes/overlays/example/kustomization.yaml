@@ -12,7 +12,7 @@ resources:
 components:
   - ../../components/three-hosts
   - ../../components/backup
-  # Where the Prometheus operator is:
+  # If the Prometheus operator is installed:
   # - ../../components/monitoring
 
 images:

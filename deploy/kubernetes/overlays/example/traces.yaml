@@ -1,4 +1,4 @@
-# The way to the collector of traces.
+# Lets the nodes connect to the trace collector.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

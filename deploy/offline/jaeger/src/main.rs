@@ -2,8 +2,8 @@
 //! that arrive as OTLP/gRPC on 4317 (the crate `otlp-embedded`).
 //!
 //! It differs from Jaeger: the newest 10,000 traces or 256 MiB are kept in memory only, a search filters by service
-//! and operation and by nothing else, and OTLP over HTTP is not taken. What the UI shows only as tags is written as tags
-//! here before it is stored: the error of a failed span, its kind, and the names of events.
+//! and operation only, and OTLP over HTTP is not supported. The UI needs tags to show a span's error, its kind and the
+//! names of its events, so this program adds these tags before it stores the span.
 
 use std::net::Ipv4Addr;
 
@@ -65,7 +65,7 @@ fn tag(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
 }
 
-/// The pages of the UI come with a redirect's status but without a place to go to.
+/// The library serves the UI's pages with a redirect status but without a `Location` header.
 async fn page_is_ok(mut response: Response) -> Response {
     if response.status() == StatusCode::TEMPORARY_REDIRECT {
         *response.status_mut() = StatusCode::OK;
