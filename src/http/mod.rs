@@ -81,7 +81,7 @@ fn with_layers(routes: Router, tracing: Option<spans::Tracing>, metrics: HttpMet
 }
 
 async fn unknown_path(uri: Uri) -> Problem {
-    let detail = format!("there is nothing at '{}'; /openapi.json lists what there is", problem::shown(uri.path()));
+    let detail = format!("there is nothing at '{}'; /openapi.json lists the routes", problem::shown(uri.path()));
     Problem::new(Kind::NotFound, detail)
 }
 

@@ -199,16 +199,14 @@ impl Owner {
         let Damage { keys, log, .. } = damage;
         if log && !before.log {
             tracing::error!(
-                "ops in the log are DAMAGED: the log is given up to there; who lacks some of it gets the whole state"
+                "ops in the log are DAMAGED: the node drops the log up to the damage; peers that lack these ops get a state transfer"
             );
         }
         if keys == before.keys {
             return;
         }
         if keys {
-            tracing::error!(
-                "stored keys are DAMAGED: reads of them fail until a peer's whole state has taken their place"
-            );
+            tracing::error!("stored keys are DAMAGED: reads of them fail until a state transfer replaces them");
         } else {
             tracing::info!("the damaged keys were replaced by a peer's state: no key is known to be damaged any more");
         }

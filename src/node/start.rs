@@ -148,7 +148,7 @@ fn warn_of_incarnations(view: &View, own: NodeId) {
         tracing::error!(
             had,
             limit = MAX_INCARNATIONS,
-            "this node's id has had all the incarnations it may have: it takes NO WRITES; put one with another id in its place"
+            "this node's id has used all its incarnations: it takes NO WRITES; replace it with a node that has another id"
         );
     } else if had >= MAX_INCARNATIONS / 10 * 9 {
         tracing::warn!(

@@ -117,7 +117,7 @@ fn reason(reply: &PeerReply) -> Option<RejectReason> {
 fn refused(reply: &PeerReply) -> PushFailure {
     let why = match (reply.status, reason(reply)) {
         (_, Some(refusal)) => explained(refusal),
-        (StatusCode::UNAUTHORIZED, None) => "it takes nothing from this node, and gives no reason that is known here",
+        (StatusCode::UNAUTHORIZED, None) => "it refuses this node's requests for an unknown reason",
         (StatusCode::SERVICE_UNAVAILABLE, None) => return PushFailure::Unavailable(reply.shown()),
         (status, None) => return PushFailure::Unexpected(status, reply.shown()),
     };
@@ -136,10 +136,10 @@ fn explained(refusal: RejectReason) -> &'static str {
         RejectReason::UnknownKey(_) => {
             "it does not know the secret that this node signs with: see CAUSEWAY_SECRET_FILE and CAUSEWAY_CLUSTER of both"
         }
-        RejectReason::OtherChallenge => "there is another process at each try: two have its address",
+        RejectReason::OtherChallenge => "another process answers each attempt: two processes share its address",
         RejectReason::Malformed => "it can't read how this node signs: upgrade the older of them",
         RejectReason::WrongMac | RejectReason::Replayed | RejectReason::BodyAltered => {
-            "what this node sends does not arrive as it was signed, or arrives more than once: something on the way alters it"
+            "this node's requests are altered or repeated on the way"
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::security::auth::UnverifiedAnswer;
 /// A failed attempt. The peer may still have taken the push, if only its answer was lost.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PushFailure {
-    #[error("what was to be sent can't be read: {0}")]
+    #[error("the data to send can't be read: {0}")]
     Unreadable(String),
     #[error("its name can't be looked up: {0}")]
     Lookup(String),
@@ -26,17 +26,17 @@ pub(super) enum PushFailure {
     Lost(String),
     #[error("{0}")]
     Rejected(Rejection),
-    #[error("it takes nothing at the moment: {0}")]
+    #[error("it is unavailable: {0}")]
     Unavailable(String),
-    #[error("it does not go on with the state: it has all up to where the chunk began, and took nothing")]
+    #[error("it did not accept the next chunk of the state transfer")]
     NotTaken,
     #[error("it answered {0}: {1}")]
     Unexpected(StatusCode, String),
-    #[error("it lacks ops that are in no log any more, and runs a version that can't take a whole state: upgrade it")]
+    #[error("it lacks ops that are in no log any more, and runs a version without state transfer: upgrade it")]
     TakesNoState,
     #[error("{0}")]
     NotAdmitted(String),
-    #[error("its answer {0}: it is by nobody who knows the cluster's secret, or was altered on the way")]
+    #[error("its answer {0}: the sender lacks the cluster's secret, or the answer was altered on the way")]
     NotProven(UnverifiedAnswer),
     #[error("this node has a secret, and it runs a version that can't check any: upgrade it first")]
     KnowsNoSecrets,

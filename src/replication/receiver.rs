@@ -111,7 +111,7 @@ impl Endpoint {
         let units = (bytes / ROOM_UNIT_BYTES + 1).min(MAX_ALL_BYTES / ROOM_UNIT_BYTES) as u32;
         match timeout(PATIENCE, self.room.clone().acquire_many_owned(units)).await {
             Ok(Ok(permit)) => Ok(permit),
-            _ => Err(PushRefusal::Busy("other pushes take all the room that there is".to_owned())),
+            _ => Err(PushRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
         }
     }
 }
@@ -185,7 +185,7 @@ fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, PushRefusal> {
     match length {
         None => Err(PushRefusal::Bad(StatusCode::LENGTH_REQUIRED, "expected a Content-Length".to_owned())),
         Some(length) if length > most_bytes => {
-            let limit = format!("it may have at most {most_bytes} bytes");
+            let limit = format!("the body may have at most {most_bytes} bytes");
             Err(PushRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit))
         }
         Some(length) => Ok(length),
@@ -194,12 +194,14 @@ fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, PushRefusal> {
 
 /// Reads a body of a known length. Gives up if no more of it arrives: the network may have been cut.
 async fn read(body: Body, length: usize) -> Result<Vec<u8>, PushRefusal> {
-    let incomplete = |why: String| PushRefusal::Bad(StatusCode::BAD_REQUEST, format!("it is incomplete: {why}"));
+    let incomplete = |why: String| PushRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body is incomplete: {why}"));
     let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
     loop {
         match timeout(PATIENCE, chunks.next()).await {
-            Err(_) => return Err(PushRefusal::Bad(StatusCode::REQUEST_TIMEOUT, "the rest did not come".to_owned())),
+            Err(_) => {
+                return Err(PushRefusal::Bad(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()));
+            }
             Ok(Some(Err(error))) => return Err(incomplete(error.to_string())),
             Ok(Some(Ok(chunk))) if bytes.is_empty() => {
                 // Memory is reserved only when the first bytes arrive: a length alone is cheap to claim.

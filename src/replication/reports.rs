@@ -122,7 +122,7 @@ async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusC
     }
     let body: Body = request.into_body();
     let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, MAX_REQUEST_BYTES)).await;
-    let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the rest did not come".to_owned()))?;
+    let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()))?;
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
     let request = report::decode_question(&bytes).map_err(|error| bad(error.to_string()))?;
     let (own, cluster) = (node.members().own, node.members().cluster.clone());

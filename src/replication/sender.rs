@@ -69,7 +69,7 @@ impl Sender {
                 Some(_) => match timeout(MAX_IDLE, orders.recv()).await {
                     Ok(order) => order,
                     Err(_) => {
-                        self.give_up("nothing was asked for it for long");
+                        self.give_up("the transfer was idle for too long");
                         continue;
                     }
                 },
@@ -82,12 +82,12 @@ impl Sender {
     async fn carry_out(&mut self, order: SendOrder) {
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
-            self.give_up("another node is there now");
+            self.give_up("another node has this address");
         } else if transfer.is_some_and(TransferSender::is_stuck) {
-            self.give_up("it has not come any farther for long");
+            self.give_up("the transfer made no progress for too long");
         } else if !order.state && transfer.is_some_and(|transfer| self.is_over(transfer, &order)) {
             // End it now, because the log can't be trimmed while it is open.
-            self.give_up("it is not needed any more");
+            self.give_up("the transfer is not needed any more");
         }
         match order.push.to {
             // A peer that said what it lacks also said its id.
@@ -177,7 +177,7 @@ impl Sender {
         let is_first = transfer.progress().bytes == 0;
         let has_moved = transfer.goes_on(chunk, taken, next_turn);
         if let ChunkOutcome::Busy { with } = taken {
-            tracing::debug!(%peer, %with, "the peer is busy with a state");
+            tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
             // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
             if *with != self.handle.members().own {
                 self.end_transfer();
@@ -227,7 +227,7 @@ impl Sender {
             return;
         };
         if !std::mem::replace(&mut self.is_refusal_logged, true) {
-            tracing::warn!(address = &*self.url, "a peer can't be caught up: {failure}");
+            tracing::warn!(address = &*self.url, "a state transfer is impossible: {failure}");
         }
     }
 

@@ -134,7 +134,7 @@ async fn with_a_secret_only_a_proven_answer_is_one() {
         ("not-authenticated", response("404 Not Found", "text/plain", b""), "upgrade it first"),
         ("not-authenticated", refused("no-secret"), "this node has a secret and it has none"),
         ("not-authenticated", refused("unknown-key"), "it does not know the secret"),
-        ("not-authenticated", refused("of-tomorrow"), "gives no reason that is known here"),
+        ("not-authenticated", refused("of-tomorrow"), "for an unknown reason"),
         ("unavailable", response("503 Service Unavailable", "text/plain", b"busy"), "busy"),
         ("unexpected-answer", response("421 Misdirected Request", message::CONTENT_TYPE, &rejection), "421"),
     ];

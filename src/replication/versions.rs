@@ -19,7 +19,7 @@ impl VersionRefusals {
         }
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) {
-            tracing::warn!(%error, "refusing what a peer of another version sends: {error}");
+            tracing::warn!(%error, "refusing a message from a peer of another version: {error}");
         }
     }
 }

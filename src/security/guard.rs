@@ -57,7 +57,7 @@ impl GuardMetrics {
     pub fn register(registry: &Registry) -> Self {
         let refused = register_int_counter_vec_with_registry!(
             "causeway_peer_refusals_total",
-            "Requests of peers refused because they don't prove to come from this cluster, by why.",
+            "Requests of peers refused because they lack a valid signature, by reason.",
             &["reason"],
             registry
         );
@@ -123,9 +123,9 @@ impl PeerGuard {
             return;
         }
         logged.insert((from, why.reason()), now);
-        let unknown = || "a peer that does not say who it is".to_owned();
-        let who = from.map_or_else(unknown, |from| format!("node {from}, or who says to be it,"));
-        tracing::warn!(from, reason = why.reason(), "refusing what {who} sends: {why}");
+        let unknown = || "an unidentified peer".to_owned();
+        let who = from.map_or_else(unknown, |from| format!("a sender that claims to be node {from}"));
+        tracing::warn!(from, reason = why.reason(), "refusing a request from {who}: {why}");
     }
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn reason_of(wanted: &str) -> Option<&str> {
 
 /// The answer to a request with an `Origin` header. Browsers send it for pages, which may be anybody's; peers never do.
 fn from_a_page() -> Response {
-    const PROBLEM: &str = r#"{"type":"/problems/cross-origin","title":"From a page of another origin","status":403,"detail":"no page may ask for that"}"#;
+    const PROBLEM: &str = r#"{"type":"/problems/cross-origin","title":"From a page of another origin","status":403,"detail":"web pages may not make this request"}"#;
     as_problem(StatusCode::FORBIDDEN, PROBLEM)
 }
 
@@ -193,7 +193,7 @@ fn checked(body: Body, from: &VerifiedHead, is_altered: Arc<AtomicBool>) -> Body
             None if check.take().is_none_or(|check| check.is_whole()) => return None,
             None => {
                 is_altered.store(true, Ordering::Relaxed);
-                Err(io::Error::other("it is not the one that was signed"))
+                Err(io::Error::other("the body differs from the signed one"))
             }
         };
         Some((chunk, (chunks, check, is_altered)))

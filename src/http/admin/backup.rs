@@ -50,7 +50,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
     get, path = "/backup", operation_id = "backup", tag = "data",
     responses(
         (
-            status = 200, description = "A backup, as docs/formats.md has it",
+            status = 200, description = "A backup, in the format of docs/formats.md",
             body = ref("#/components/schemas/Backup"), content_type = "application/vnd.causeway.backup",
         ),
         Refusals,
@@ -78,10 +78,10 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
         };
         match why {
             Err(BackupFailure::TooSlow) => {
-                tracing::warn!("a backup was cut off: its client took nothing for {:?}", state.options.backup_patience);
+                tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_patience);
             }
             Err(BackupFailure::TokenWithdrawn) => {
-                tracing::warn!("a backup was cut off: its token is not good for it any more")
+                tracing::warn!("a backup was cut off: its token was withdrawn")
             }
             _ => {}
         }

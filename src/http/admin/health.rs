@@ -53,7 +53,7 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
         return Err(Problem::new(Kind::ReadOnly, detail));
     }
     if view.out_of_incarnations {
-        let detail = "this node's id has had all the incarnations it may have; this node still answers reads, and a node \
+        let detail = "this node's id has used all its incarnations; this node still answers reads, and a node \
                       with another id must take its place";
         return Err(Problem::new(Kind::TooManyIncarnations, detail).with("limit", MAX_INCARNATIONS));
     }

@@ -92,7 +92,7 @@ refusals!(ShownRefusals: query::NONE_KNOWN);
 /// The answer lists the peers that lack something that the node had when draining began.
 #[utoipa::path(
     get, path = "/draining", operation_id = "draining", tag = "node",
-    responses((status = 200, description = "How far it is", body = DrainingView), ShownRefusals),
+    responses((status = 200, description = "The progress", body = DrainingView), ShownRefusals),
 )]
 pub(super) async fn shown(State(state): SharedClusterState, uri: Uri) -> Result<Response, Problem> {
     let [] = query::params(uri.query(), [])?;
@@ -108,7 +108,7 @@ refusals!(Refusals: query::NONE_KNOWN, body::REFUSALS, json::OF_FLAG);
 #[utoipa::path(
     put, path = "/draining", operation_id = "set_draining", tag = "node",
     request_body(content = ref("#/components/schemas/DrainingRequest"), content_type = "application/json"),
-    responses((status = 200, description = "How far it is", body = DrainingView), Refusals),
+    responses((status = 200, description = "The progress", body = DrainingView), Refusals),
 )]
 pub(super) async fn set(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
@@ -116,7 +116,7 @@ pub(super) async fn set(State(state): SharedClusterState, request: Request) -> R
     let draining = json::flag(&text.as_str()?, "draining")?;
     state.node.set_draining(draining);
     match draining {
-        true => tracing::warn!("this node is being drained: it takes no more writes, to be stopped for good"),
+        true => tracing::warn!("this node is being drained: it takes no more writes"),
         false => tracing::info!("this node is not being drained any more: it takes writes"),
     }
     Ok(answer(&state.node))

@@ -234,7 +234,7 @@ fn other(link: &LinkReport, report: Option<PeerReport>) -> ClusterNodeView {
 pub(super) async fn events(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
     let place = state.watchers.clone().try_acquire_owned().map_err(|_| {
-        let detail = "as many as may are watching the cluster from this node already";
+        let detail = "this node has reached its limit of cluster event streams";
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
     let nodes = nodes(&state, state.inspector.ask(None, FIRST_PATIENCE).await).await?;

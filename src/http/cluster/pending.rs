@@ -74,7 +74,7 @@ pub(super) async fn pending(State(state): SharedClusterState, request: Request) 
 fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
     let view = state.node.view();
     let link = view.links.iter().find(|link| link.node == Some(peer)).ok_or_else(|| {
-        let detail = format!("this node knows no peer {}; GET /status lists those it has", peer.0);
+        let detail = format!("this node knows no peer {}; GET /status lists its peers", peer.0);
         Problem::new(Kind::UnknownPeer, detail).with("peer", peer.0)
     })?;
     let lacks = view.lacks(link);

@@ -98,7 +98,7 @@ pub(super) async fn receipt(
     let Path(dot) = dot.map_err(|_| Problem::new(Kind::BadDot, "the path is not UTF-8"))?;
     let dot: Dot = dot.parse().map_err(|error| Problem::new(Kind::BadDot, format!("{error}")))?;
     if dot.counter > MAX_COUNTER {
-        return Err(Problem::new(Kind::BadDot, format!("{dot} has a counter that can't be")));
+        return Err(Problem::new(Kind::BadDot, format!("{dot} has an invalid counter")));
     }
     let reports = state.inspector.ask(Some(dot), PATIENCE).await;
     let view = state.node.view();
@@ -221,7 +221,7 @@ fn waiting(receipt: Option<&WriteReceipt>, otherwise: &str) -> BlockedView {
     let waits_for = receipt.map_or_else(Vec::new, |receipt| names(&receipt.waits_for));
     let (kind, detail) = match waits_for.is_empty() {
         true => ("behind", otherwise.to_owned()),
-        false => ("waits", "that node holds ops back until others have come that they depend on".to_owned()),
+        false => ("waits", "that node holds ops back until their dependencies arrive".to_owned()),
     };
     BlockedView { kind, since: None, ops_before: 0, waits_for, detail }
 }

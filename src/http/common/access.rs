@@ -43,7 +43,7 @@ impl KeyAccess {
         match &self.0 {
             Some((grant, metrics)) if !grant.is_for(text) => {
                 metrics.access_denied(Kind::NotAllowed);
-                let detail = format!("the token '{}' is not for {what} '{}'", grant.name(), shown(text));
+                let detail = format!("the token '{}' does not cover {what} '{}'", grant.name(), shown(text));
                 Err(Problem::new(Kind::NotAllowed, detail))
             }
             _ => Ok(()),
@@ -58,7 +58,7 @@ pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut
     if matches!(needs, RequiredScope::Nothing) {
         return Ok(());
     }
-    let unknown = || Problem::new(Kind::NotAuthenticated, "the token is none that this node knows");
+    let unknown = || Problem::new(Kind::NotAuthenticated, "this node does not know the token");
     let grant = tokens.find(token(request.headers())?).ok_or_else(unknown)?;
     let (scope, for_all) = match needs {
         RequiredScope::Nothing | RequiredScope::Token => (None, false),
@@ -66,11 +66,11 @@ pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut
         RequiredScope::ForAll(scope) => (Some(scope), true),
     };
     if let Some(scope) = scope.filter(|scope| !grant.has(*scope)) {
-        let detail = format!("the token '{}' has not the scope '{}'", grant.name(), scope.name());
+        let detail = format!("the token '{}' lacks the scope '{}'", grant.name(), scope.name());
         return Err(Problem::new(Kind::NotAllowed, detail).with("scope", scope.name()));
     }
     if for_all && !grant.is_for_all() {
-        let detail = format!("the token '{}' is for some keys only, and this is about all", grant.name());
+        let detail = format!("the token '{}' covers only some keys, but this call needs access to all", grant.name());
         return Err(Problem::new(Kind::NotAllowed, detail));
     }
     request.extensions_mut().insert(KeyAccess(Some((grant, metrics.clone()))));
@@ -79,7 +79,7 @@ pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut
 
 fn token(headers: &HeaderMap) -> Result<&str, Problem> {
     let wanted = |why: &str| {
-        let detail = format!("{why}: this node wants 'Authorization: Bearer TOKEN'");
+        let detail = format!("{why}: this node needs 'Authorization: Bearer TOKEN'");
         Problem::new(Kind::NotAuthenticated, detail)
     };
     let mut values = headers.get_all(AUTHORIZATION).iter();
@@ -91,6 +91,6 @@ fn token(headers: &HeaderMap) -> Result<&str, Problem> {
     if scheme.eq_ignore_ascii_case("bearer") {
         Ok(token.trim())
     } else {
-        Err(wanted("Authorization is of another scheme"))
+        Err(wanted("Authorization has another scheme"))
     }
 }

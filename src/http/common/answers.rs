@@ -107,7 +107,7 @@ impl AnswerMemory {
         if bytes > 0 && all > 0 && all + bytes > self.limit {
             return Err(self.full());
         }
-        let busy = || self.refusal(format!("{} requests for many keys are under way or wait", MAKING + WAITING));
+        let busy = || self.refusal(format!("{} requests for many keys are running or waiting", MAKING + WAITING));
         let place = self.places.clone().try_acquire_owned().map_err(|_| busy())?;
         match timeout(PATIENCE, self.making.clone().acquire_owned()).await {
             Ok(Ok(turn)) => Ok([turn, place]),
@@ -116,7 +116,7 @@ impl AnswerMemory {
     }
 
     fn full(&self) -> Problem {
-        let detail = format!("clients have not yet taken as many bytes of answers as may be held: {}", self.limit);
+        let detail = format!("answers that clients have not read yet have reached their limit of {} bytes", self.limit);
         self.refusal(detail).with("limit", self.limit).set_by("CAUSEWAY_MAX_ANSWERS_BYTES")
     }
 

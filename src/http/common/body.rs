@@ -176,8 +176,10 @@ impl BodyProgress {
             return Ok(());
         }
         memory.options.metrics.body_refused();
-        let detail =
-            format!("{came} bytes of the body came in {} s, too few while there are many others", SLOW.as_secs());
+        let detail = format!(
+            "only {came} bytes of the body arrived in {} s, and other requests need the memory",
+            SLOW.as_secs()
+        );
         Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", SLOW_BYTES))
     }
 }
@@ -200,7 +202,7 @@ impl HeldBytes<'_> {
         self.bytes += bytes;
         if in_use.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
             options.metrics.body_refused();
-            let detail = format!("the requests under way hold {limit} bytes, the most that they may");
+            let detail = format!("the bodies of requests in progress have reached their limit of {limit} bytes");
             return Err(Problem::new(Kind::Overloaded, detail)
                 .with("limit", limit)
                 .set_by("CAUSEWAY_MAX_BODIES_BYTES"));

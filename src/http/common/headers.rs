@@ -49,7 +49,7 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Arc<str>>, P
     }
     let is_visible = |text: &&str| text.bytes().all(|byte| byte.is_ascii_graphic());
     let text = value.to_str().ok().filter(is_visible);
-    let text = text.ok_or_else(|| bad("has something else than visible ASCII characters"))?;
+    let text = text.ok_or_else(|| bad("must consist of visible ASCII characters"))?;
     match text.len() {
         0 => Err(bad("is empty")),
         1..=MAX_IDEMPOTENCY_KEY_BYTES => Ok(Some(text.into())),

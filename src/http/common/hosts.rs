@@ -112,8 +112,8 @@ fn is_below(name: &str, ending: &str) -> bool {
 fn wrong_host(host: &str) -> Problem {
     let host = shown(host);
     let detail = format!(
-        "this node does not answer to the name '{host}', which a stranger's page may have made lead to it; if it is meant to, \
-         say so in CAUSEWAY_HOSTS"
+        "this node does not answer to the name '{host}', as a protection against DNS rebinding; to allow the name, \
+         add it to CAUSEWAY_HOSTS"
     );
     Problem::new(Kind::WrongHost, detail).with("host", host)
 }
@@ -121,8 +121,8 @@ fn wrong_host(host: &str) -> Problem {
 fn cross_origin(origin: &str) -> Problem {
     let origin = shown(origin);
     let detail = format!(
-        "only pages of this node's own origin may ask for that, not those of '{origin}'; if they are its own, behind a proxy, \
-         name their host in CAUSEWAY_HOSTS"
+        "pages of the origin '{origin}' may not make this request; if that origin is a proxy for this node, \
+         add its host to CAUSEWAY_HOSTS"
     );
     Problem::new(Kind::CrossOrigin, detail).with("origin", origin)
 }

@@ -74,16 +74,14 @@ impl HttpMetrics {
             SECONDS.to_vec(),
             registry
         );
-        let refused = opts!(
-            "causeway_overload_refusals_total",
-            "Requests refused because too much was going on at once, by what there was too much of."
-        );
+        let refused =
+            opts!("causeway_overload_refusals_total", "Requests refused because the node was overloaded, by limit.");
         let refused_bodies =
             register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
         let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
         let access_denied = register_int_counter_vec_with_registry!(
             "causeway_client_refusals_total",
-            "Requests of clients that did not get in, whatever they asked for, by why.",
+            "Requests of clients that access control refused, by reason.",
             &["reason"],
             registry
         );

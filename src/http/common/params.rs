@@ -31,7 +31,7 @@ pub(crate) struct IfNoneMatch;
 
 impl IntoParams for IfNoneMatch {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let description = "`304` when what would be shown has one of these `ETag`s.";
+        let description = "The answer is `304` if its body has one of these `ETag`s.";
         vec![optional(ParameterIn::Header, "If-None-Match", description, text())]
     }
 }
@@ -51,11 +51,11 @@ pub(crate) struct PageOfKeys;
 
 impl IntoParams for PageOfKeys {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let after = "Only keys behind this one, which need not exist";
+        let after = "Only keys after this one, which need not exist";
         vec![
-            optional(ParameterIn::Query, "prefix", "Only keys that begin so", text()),
+            optional(ParameterIn::Query, "prefix", "Only keys with this prefix", text()),
             optional(ParameterIn::Query, "after", after, text()),
-            optional(ParameterIn::Query, "limit", "How many a page shows; default 100.", bounded("PageLimit")),
+            optional(ParameterIn::Query, "limit", "The most keys on a page; default 100.", bounded("PageLimit")),
         ]
     }
 }
@@ -75,7 +75,7 @@ pub(crate) struct IdempotencyKey;
 
 impl IntoParams for IdempotencyKey {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let description = "A name for this write: sent again under it, it is made once.";
+        let description = "A name for this write. A repeated request with the same name writes nothing.";
         vec![optional(ParameterIn::Header, "Idempotency-Key", description, bounded("IdempotencyKey"))]
     }
 }
@@ -86,7 +86,7 @@ pub(crate) struct Cursors;
 impl IntoParams for Cursors {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
         let after = "The `id` of the last event that came; `0` for the first op of the log.";
-        let header = "The same; it goes before `after`.";
+        let header = "Like `after`, and takes precedence over it.";
         vec![
             optional(ParameterIn::Query, "after", after, bounded("Cursor")),
             optional(ParameterIn::Header, "Last-Event-ID", header, bounded("Cursor")),
@@ -99,7 +99,7 @@ pub(crate) struct BucketParam;
 
 impl IntoParams for BucketParam {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let description = "The keys of this one of the 256 buckets.";
+        let description = "Lists the keys of this bucket, one of 256.";
         vec![optional(ParameterIn::Query, "bucket", description, bounded("Bucket"))]
     }
 }

@@ -154,7 +154,7 @@ impl From<StorageError> for Problem {
         tracing::error!(%error, "a read of the store failed");
         let detail = match &error {
             StorageError::Damaged { .. } => {
-                format!("{error}; it is being repaired from another node's state, if there is one that answers")
+                format!("{error}; it is being repaired by a state transfer, if another node is reachable")
             }
             _ => error.to_string(),
         };
@@ -222,11 +222,11 @@ impl From<NotReached> for Problem {
     fn from(error: NotReached) -> Self {
         let lost = error.lacking.iter().filter(|lacking| !lacking.obtainable).count();
         let detail = match lost {
-            0 => "this node did not get in time all that the context includes; without the context it answers at once"
+            0 => "this node still lacks writes that the context includes; try again, or omit the context to get an answer at once"
                 .to_owned(),
             _ => format!(
-                "of {lost} of these origins no node can supply the ops any more; read without the context and go on \
-                 with the one that comes with the answer"
+                "no node can supply the ops of {lost} of these origins any more; read without the context and continue \
+                 with the context of that answer"
             ),
         };
         let lacking = error.lacking.iter().map(|lacking| {

@@ -34,7 +34,7 @@ pub(crate) fn params<'q, const N: usize>(
 
 /// Returns the problem for an invalid value.
 pub(crate) fn bad_value(name: &'static str, value: &str, expected: &str) -> Problem {
-    let detail = format!("{name} is {expected}, not '{}'", shown(value));
+    let detail = format!("{name} must be {expected}, not '{}'", shown(value));
     Problem::new(Kind::BadParameter, detail).with("parameter", name)
 }
 
@@ -65,7 +65,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
     let spaced = text.replace('+', " ");
     let decoded = percent_decode_str(&spaced)
         .decode_utf8()
-        .map_err(|_| Problem::new(Kind::BadQuery, "the query is not UTF-8 once its percent-encoding is undone"))?;
+        .map_err(|_| Problem::new(Kind::BadQuery, "the query is not UTF-8 after percent-decoding"))?;
     Ok(Cow::Owned(decoded.into_owned()))
 }
 

@@ -45,7 +45,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
         (
             status = 200,
             description = "A page",
-            headers(("Causal-Context" = String, description = "What the client has seen with this answer")),
+            headers(("Causal-Context" = String, description = "The causal context to send with the next request")),
             body = ConflictsPage,
         ),
         Refusals,

@@ -32,7 +32,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
     get, path = "/read", operation_id = "read", tag = "data",
     params(
         ("key" = String, Query, description = "The key", min_length = 1, example = "greeting"),
-        ("resolve" = inline(Option<Resolve>), Query, description = "Which of several siblings; default `arrival`"),
+        ("resolve" = inline(Option<Resolve>), Query, description = "Which sibling to show; default `arrival`"),
         SessionHeaders,
         IfNoneMatch,
     ),
@@ -41,7 +41,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
             status = 200,
             description = "The value; as JSON with `resolve=all`, or when `Accept` rates that higher than `text/plain`",
             headers(
-                ("Causal-Context" = String, description = "What the client has seen with this answer"),
+                ("Causal-Context" = String, description = "The causal context to send with the next request"),
                 ("Causeway-Siblings" = usize, description = "How many values the key has"),
                 ("ETag" = String, description = "A hash of the body"),
             ),
@@ -49,9 +49,9 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
         ),
         (
             status = 304,
-            description = "What would be shown is as `If-None-Match` has it",
+            description = "The `ETag` matches `If-None-Match`",
             headers(
-                ("Causal-Context" = String, description = "What the client has seen with this answer"),
+                ("Causal-Context" = String, description = "The causal context to send with the next request"),
                 ("Causeway-Siblings" = usize, description = "How many values the key has"),
                 ("ETag" = String, description = "A hash of the body that is not sent"),
             ),
@@ -60,7 +60,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
             status = 404,
             description = "The key has no value: `key not found`",
             headers(
-                ("Causal-Context" = String, description = "What the client has seen with this answer"),
+                ("Causal-Context" = String, description = "The causal context to send with the next request"),
                 ("Causeway-Siblings" = usize, description = "0"),
             ),
             body = String, content_type = "text/plain; charset=utf-8",
@@ -73,7 +73,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     let [key, resolve] = query::params(request.uri().query(), ["key", "resolve"])?;
     let key = key
         .filter(|key| !key.is_empty())
-        .ok_or_else(|| Problem::new(Kind::MissingKey, "a read names the key that it wants: /read?key=KEY"))?;
+        .ok_or_else(|| Problem::new(Kind::MissingKey, "a read needs a key: /read?key=KEY"))?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let resolve = Resolve::of(resolve.as_deref(), state.options.resolve)?;
     RequestSession::of(headers, &state.options)?.reached(&state.node).await?;

@@ -54,7 +54,7 @@ refusals!(
 #[utoipa::path(
     post, path = "/read", operation_id = "read_many", tag = "data",
     params(
-        ("resolve" = inline(Option<Resolve>), Query, description = "Which of several siblings; default `arrival`"),
+        ("resolve" = inline(Option<Resolve>), Query, description = "Which sibling to show; default `arrival`"),
         SessionHeaders,
     ),
     request_body(content = ref("#/components/schemas/ReadManyRequest"), content_type = "application/json"),
@@ -62,7 +62,7 @@ refusals!(
         (
             status = 200,
             description = "One value a key, or with `resolve=all` all siblings of each",
-            headers(("Causal-Context" = String, description = "What the client has seen with this answer")),
+            headers(("Causal-Context" = String, description = "The causal context to send with the next request")),
             body = ReadManyAnswer, content_type = "application/json",
         ),
         Refusals,

@@ -72,19 +72,19 @@ enum ReplacesName {
     responses(
         (
             status = 200,
-            description = "It is on as many disks as asked for, and will reach every node",
+            description = "The write is on as many disks as requested, and will reach every node",
             headers(
-                ("Causal-Context" = String, description = "What the client has seen with this answer"),
-                ("Idempotency-Replayed" = String, description = "`true`: it was made before, under the same key"),
+                ("Causal-Context" = String, description = "The causal context to send with the next request"),
+                ("Idempotency-Replayed" = String, description = "`true`: an earlier request with this key made the write"),
             ),
             body = SetAnswerView,
         ),
         (
             status = 202,
-            description = "It is stored here and goes on replicating, but fewer nodes than asked for had it in time",
+            description = "The write is stored here and keeps replicating, but too few nodes had it in time",
             headers(
-                ("Causal-Context" = String, description = "What the client has seen with this answer"),
-                ("Idempotency-Replayed" = String, description = "`true`: it was made before, under the same key"),
+                ("Causal-Context" = String, description = "The causal context to send with the next request"),
+                ("Idempotency-Replayed" = String, description = "`true`: an earlier request with this key made the write"),
             ),
             body = SetAnswerView,
         ),
@@ -148,7 +148,7 @@ fn replaces_of(parameter: Option<&str>, context: Option<&CausalContext>) -> Resu
         (None | Some("seen"), Some(context)) => Ok(Replaces::Seen(context.clone())),
         (None | Some("held"), _) => Ok(Replaces::Held),
         (Some("seen"), None) => {
-            let detail = "replaces=seen replaces what the client has seen, which only a Causal-Context can say";
+            let detail = "replaces=seen needs the header Causal-Context, which says what the client has seen";
             Err(Problem::new(Kind::ContextNeeded, detail).with("parameter", "replaces"))
         }
         (Some(other), _) => Err(query::bad_value("replaces", other, "seen or held")),

@@ -54,7 +54,7 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadCursor, Kind:
 #[utoipa::path(
     get, path = "/watch", operation_id = "watch", tag = "data",
     params(
-        ("prefix" = Option<String>, Query, description = "Only keys that begin so"),
+        ("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
         Cursors,
     ),
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
@@ -64,7 +64,7 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     KeyAccess::of(request.extensions()).to_prefix(prefix.as_deref().unwrap_or_default())?;
     let given = Cursor::given(request.headers(), after.as_deref())?;
     let admitted = state.watchers.clone().try_acquire_owned().map_err(|_| {
-        let detail = "this node has as many watches as it may have";
+        let detail = "this node has reached its limit of watches";
         Problem::new(Kind::Overloaded, detail).with("limit", state.options.limits.watchers)
     })?;
     let view = current(&state.node).await?;
@@ -93,8 +93,8 @@ struct WatchStart {
 }
 
 fn gone() -> Problem {
-    let detail = "this node's log is not the cursor's, or does not have its op at that place: it is of another node, or of \
-                  before this node's volume was restored or wiped or it was caught up by another node's whole state, or no longer kept; \
+    let detail = "the cursor does not match this node's log: it is from another node, or its op was trimmed, or \
+                  this node has since had a state transfer or a restored or wiped volume; \
                   watch without a cursor, and read \
                   what there is with the context of the event 'start'";
     Problem::new(Kind::CursorGone, detail)

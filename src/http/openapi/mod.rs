@@ -40,9 +40,9 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
     of each other. Every node answers every call from what it holds itself.\n\n\
     Every refusal but the `404` of `GET /read` is a problem (RFC 9457) whose `type` is stable. A path that is not here \
     is `404` (`/problems/not-found`); a method that a path does not take is `405` (`/problems/method-not-allowed`) \
-    with `Allow`. `HEAD` works wherever `GET` does. What is not HTTP gets a bare `400` or `431`, and the connection is closed.\n\n\
+    with `Allow`. `HEAD` works wherever `GET` does. A request that is not valid HTTP gets a bare `400` or `431`, and the connection is closed.\n\n\
     Limits are those of this node's settings. Where a length is limited it counts bytes of UTF-8; `maxLength`, which \
-    counts characters, is then a bound that no longer text can keep. Answers may gain fields.";
+    counts characters, is then only an upper bound. Answers may gain fields.";
 
 #[derive(OpenApi)]
 #[openapi(
@@ -133,7 +133,7 @@ fn complete(operation: &mut Value) {
         if answer["headers"].get("Causal-Context").is_some() {
             if reads {
                 answer["headers"]["Causeway-Catching-Up"] = json!({
-                    "description": "While another node's whole state is on its way to this one, which lacks older writes until then",
+                    "description": "Present during a state transfer to this node; the answer may lack older writes",
                     "schema": {"type": "string", "const": "1"},
                 });
             }
@@ -156,7 +156,7 @@ fn links() -> Value {
     let to = |call: &str| {
         json!({
             "operationId": call,
-            "description": "In the same session: nothing that was seen is unseen",
+            "description": "Continues the session: the answer includes all that the client has seen",
             "parameters": {"Causal-Context": "$response.header.Causal-Context"},
         })
     };
@@ -175,7 +175,7 @@ refusals::refusals!(DocumentRefusals: query::NONE_KNOWN);
         (status = 200, description = "OpenAPI 3.1", body = Object, content_type = "application/json", headers(
             ("ETag" = String, description = "A hash of the document"),
         )),
-        (status = 304, description = "As `If-None-Match` has it", headers(
+        (status = 304, description = "The `ETag` matches `If-None-Match`", headers(
             ("ETag" = String, description = "A hash of the document"),
         )),
         DocumentRefusals,

@@ -178,10 +178,10 @@ impl TransferReceiver {
         };
         match basis {
             MergeBase::Log => {
-                tracing::info!(peer = %sender, keys, "a peer's state is coming, in the place of damaged keys");
+                tracing::info!(peer = %sender, keys, "a state transfer begins, to replace damaged keys");
             }
             MergeBase::State => {
-                tracing::info!(peer = %sender, keys, "a peer's state is coming: its log does not have what this node lacks any more");
+                tracing::info!(peer = %sender, keys, "a state transfer begins: the peer's log no longer has the ops that this node lacks");
             }
         }
         let lacked = (basis == MergeBase::State).then(|| vector.clone());
@@ -193,7 +193,7 @@ impl TransferReceiver {
     /// Logs, once for each peer, that its state can't replace this node's damaged keys.
     fn log_unfit(&self, peer: NodeId, why: &str) {
         if lock(&self.unfit).insert(peer) {
-            tracing::warn!(%peer, "the state of node{peer} can't take the place of damaged keys, so another's is waited for: {why}");
+            tracing::warn!(%peer, "the state of node{peer} can't replace the damaged keys; waiting for another peer: {why}");
         }
     }
 
@@ -203,9 +203,9 @@ impl TransferReceiver {
         let Some(incoming) = &*open else { return };
         let (peer, keys) = (incoming.progress.peer, incoming.progress.keys);
         if incoming.lacked.as_ref().is_some_and(|lacked| view.ancestry.includes(&view.vector, lacked)) {
-            tracing::info!(%peer, keys, "a peer's state is not needed any more: what it has came in another way");
+            tracing::info!(%peer, keys, "a state transfer is not needed any more: its ops arrived in another way");
         } else if incoming.heard.elapsed() >= ABANDONED {
-            tracing::warn!(%peer, keys, "nothing comes any more of a peer's state: dropped it");
+            tracing::warn!(%peer, keys, "a state transfer stalled and was dropped");
         } else {
             return;
         }

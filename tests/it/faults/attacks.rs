@@ -216,12 +216,12 @@ async fn a_node_with_a_secret_and_one_without_say_what_is_wrong() {
         (
             &with,
             "this node has a secret and it has none: give it the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing what node 1, or who says to be it, sends: this node has a secret, and the request is signed with none",
+            "refusing a request from a sender that claims to be node 1: this node has a secret, and the request is signed with none",
         ),
         (
             &without,
             "it has a secret and this node sent none: give this node the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing what node 0, or who says to be it, sends: this node has no secret, and the request is signed with one",
+            "refusing a request from a sender that claims to be node 0: this node has no secret, and the request is signed with one",
         ),
     ];
     for (node, why, logged) in views {

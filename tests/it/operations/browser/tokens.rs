@@ -154,15 +154,12 @@ async fn what_a_token_is_not_for_is_told_where_it_is_missing() {
     browser.open(&locked.node, "/#/keys?key=private").await;
     give(&browser, &reader.token).await;
     browser
-        .until(
-            "#verdict",
-            "No cluster status. The token is not for that: the token 'reader' has not the scope 'status'.",
-        )
+        .until("#verdict", "No cluster status. The token is not for that: the token 'reader' lacks the scope 'status'.")
         .await;
     browser.until("ul.keys", "cart/1").await;
     browser.until(".held", "diary").await;
     browser.click(".one button", "Save").await;
-    browser.until(".one .problem", "the token 'reader' has not the scope 'write'").await;
+    browser.until(".one .problem", "the token 'reader' lacks the scope 'write'").await;
     browser.pictures("token-forbidden").await;
     locked.set("private", "letters").await;
     browser.until(".held", "letters").await;
@@ -176,20 +173,20 @@ async fn what_a_token_is_not_for_is_told_where_it_is_missing() {
     forget(&browser).await;
     give(&browser, &ops.token).await;
     browser.until("#verdict", "All is well").await;
-    browser.until(".view .problem", "the token 'ops' has not the scope 'read'").await;
+    browser.until(".view .problem", "the token 'ops' lacks the scope 'read'").await;
     for view in ["Keys", "Conflicts", "Feed"] {
         browser.click("nav a", view).await;
         browser.until(".view h1", view).await;
-        browser.until(".view .problem", "the token 'ops' has not the scope 'read'").await;
+        browser.until(".view .problem", "the token 'ops' lacks the scope 'read'").await;
     }
 
     forget(&browser).await;
     give(&browser, &shop.token).await;
-    browser.until(".view .problem", "'shop' is not for all keys with the prefix ''. Enter a prefix").await;
+    browser.until(".view .problem", "'shop' does not cover all keys with the prefix ''. Enter a prefix").await;
     browser.run("document.querySelector('#feed-prefix').value = 'cart/'; document.querySelector('#feed-prefix').form.requestSubmit()", &[]).await;
     browser.until(".view", "Nothing yet.").await;
     browser.click("nav a", "Keys").await;
-    browser.until(".view .problem", "'shop' is not for all keys with the prefix ''").await;
+    browser.until(".view .problem", "'shop' does not cover all keys with the prefix ''").await;
     browser.run("location.hash = '#/keys?prefix=cart/&key=cart/1'", &[]).await;
     browser.until("ul.keys", "cart/1").await;
     browser.until(".held", "pears").await;

@@ -146,8 +146,8 @@ async fn what_a_peer_of_another_version_sends_is_refused_with_a_reason_and_in_on
         let why = refused(message::encode_push(&push, &[] as &[Vec<u8>])).await;
         assert!(why.starts_with("node 1 speaks versions 7 to 8 of the protocol, this node versions 1 to 2"), "{why}");
     }
-    until_logged(&node, "refusing what a peer of another version sends: push has version 9").await;
-    until_logged(&node, "refusing what a peer of another version sends: node 1 speaks").await;
+    until_logged(&node, "refusing a message from a peer of another version: push has version 9").await;
+    until_logged(&node, "refusing a message from a peer of another version: node 1 speaks").await;
     assert_eq!(lines(&node, "another version").len(), 2, "one line each:\n{}", node.log());
 }
 
