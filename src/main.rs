@@ -20,7 +20,6 @@ use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics, watche
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
 use causeway::replica::{ReplicaOptions, Seed};
 use causeway::replication::{self, EndpointOptions, SenderOptions};
-use causeway::security::auth::ClientAccess;
 use causeway::security::secrets;
 use causeway::security::tls::ActiveTls;
 use causeway::storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
@@ -35,7 +34,7 @@ use tokio::time::timeout;
 use tracing::{Instrument, error, info, info_span, warn};
 
 /// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
-/// CPU time (docs/performance.md).
+/// CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -173,25 +172,45 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
     let endpoint =
         EndpointOptions { keys, boot: getrandom::u64()?, metrics: replication::GuardMetrics::register(&registry) };
-    let servers =
-        serve(&config, (&running, &telemetry, &registry), (endpoint, clients, tls), listeners, (&stop, &workers));
+    let api = HttpOptions {
+        sampler: telemetry.sampler(),
+        tls: tls.clients().is_some(),
+        stopping: Some(stop.subscribe()),
+        metrics: http::HttpMetrics::register(&registry),
+        clients,
+        ..http_options(&config)
+    };
+    let parts =
+        ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
+    let servers = serve(&config, listeners, parts);
     start.in_scope(|| banner(&config));
     drop(start);
+    Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
+}
+
+/// Waits for a signal, then stops the node. Returns whether all work in progress was finished.
+async fn run_until_signal(
+    mut signals: Signals,
+    mut running: RunningNode,
+    servers: Vec<ListenerTask>,
+    stop: watch::Sender<bool>,
+    telemetry: Telemetry,
+) -> bool {
     let name = tokio::select! {
         name = signals.next() => name,
         _ = &mut running.ended => {
             error!("the node's own thread has ended: a bug; the process ends with it");
-            return Ok(false);
+            return false;
         }
     };
     info!("{name}: stopping; a second signal ends this process at once");
     tokio::select! {
-        finished = finish(running, servers, stop, telemetry) => Ok(finished),
-        name = signals.next() => {
-            warn!("{name}: ended before everything under way was finished");
-            Ok(false)
+            finished = finish(running, servers, stop, telemetry) => finished,
+            name = signals.next() => {
+                warn!("{name}: ended before everything under way was finished");
+    false
+            }
         }
-    }
 }
 
 fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
@@ -272,21 +291,22 @@ async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
 
 type ListenerTask = JoinHandle<ListenerEnd>;
 
-fn serve(
-    config: &Config,
-    (running, telemetry, registry): (&RunningNode, &Telemetry, &Registry),
-    (endpoint, admitted, tls): (EndpointOptions, ClientAccess, ActiveTls),
-    listeners: Listeners,
-    (stop, workers): (&watch::Sender<bool>, &Arc<Workers>),
-) -> Vec<ListenerTask> {
-    let (sampler, over_tls) = (telemetry.sampler(), tls.clients().is_some());
-    let stopping = Some(stop.subscribe());
-    let requests = http::HttpMetrics::register(registry);
-    let metrics = requests.clone();
-    let options = HttpOptions { sampler, tls: over_tls, stopping, metrics, clients: admitted, ..http_options(config) };
-    let clients = http::router(running.handle.clone(), options).merge(console::router());
-    let peers = replication::router(running.handle.clone(), endpoint);
-    let mut limits = request_limits(running.handle.clone(), requests);
+/// The running parts of a node that its listeners use.
+struct ServerParts<'a> {
+    node: &'a NodeHandle,
+    registry: &'a Registry,
+    api: HttpOptions,
+    endpoint: EndpointOptions,
+    tls: ActiveTls,
+    stop: &'a watch::Sender<bool>,
+    workers: &'a Arc<Workers>,
+}
+
+fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -> Vec<ListenerTask> {
+    let ServerParts { node, registry, api, endpoint, tls, stop, workers } = parts;
+    let mut limits = request_limits(node.clone(), api.metrics.clone());
+    let clients = http::router(node.clone(), api).merge(console::router());
+    let peers = replication::router(node.clone(), endpoint);
     let max_connections = max_connections(config, 1 + usize::from(listeners.peers.is_some()));
     let mut listen = |listener, router, only_local, tls, whose: &'static str| {
         let workers = Some(workers.clone());
@@ -320,7 +340,7 @@ fn serve(
         ],
     };
     // This task ends with the runtime.
-    tokio::spawn(watches::watch(limits, running.handle.clone()));
+    tokio::spawn(watches::watch(limits, node.clone()));
     servers
 }
 

@@ -200,7 +200,10 @@ async fn read(body: Body, length: usize) -> Result<Vec<u8>, PushRefusal> {
     loop {
         match timeout(PATIENCE, chunks.next()).await {
             Err(_) => {
-                return Err(PushRefusal::Bad(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()));
+                return Err(PushRefusal::Bad(
+                    StatusCode::REQUEST_TIMEOUT,
+                    "the body did not arrive in time".to_owned(),
+                ));
             }
             Ok(Some(Err(error))) => return Err(incomplete(error.to_string())),
             Ok(Some(Ok(chunk))) if bytes.is_empty() => {
