@@ -26,8 +26,11 @@ const SHOWN_INCARNATIONS: usize = 256;
 #[derive(Serialize, ToSchema)]
 #[schema(as = Status)]
 struct StatusView {
+    /// This node's id.
     node: u32,
+    /// The cluster's name.
     cluster: String,
+    /// The version of the node's program.
     version: String,
     /// The source revision that the node's program was built from; `null` if unknown.
     #[schema(required)]
@@ -42,11 +45,15 @@ struct StatusView {
     /// For each origin, the last ops of earlier incarnations of its node. A node that has the origin's first op also
     /// has these. Shows the newest 256 incarnations of each node.
     ancestry: BTreeMap<String, Vec<String>>,
+    /// The number of keys that have a value.
     keys: u64,
+    /// The number of values of all keys.
     siblings: u64,
     /// The number of keys with more than one sibling.
     conflicts: u64,
+    /// The size of the node's data on disk.
     disk_bytes: u64,
+    /// Whether a commit failed. The node then refuses writes until it is restarted.
     read_only: bool,
     /// Damaged data on this node that is not repaired yet; `null` if none is known.
     #[schema(required)]
@@ -67,6 +74,7 @@ struct StatusView {
     /// The state transfer to this node; `null` if there is none.
     #[schema(required)]
     catching_up: Option<TransferView>,
+    /// The other nodes, in the configured order.
     peers: Vec<PeerView>,
 }
 
@@ -148,6 +156,7 @@ struct DuplicateIdView {
     since: String,
 }
 
+/// The ops that peers sent since this node started.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ReceivedOps)]
 struct ReceivedOpsView {
