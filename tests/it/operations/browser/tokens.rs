@@ -196,7 +196,7 @@ async fn what_a_token_is_not_for_is_told_where_it_is_missing() {
     browser.until("#announcement", "Saved cart/1").await;
     assert_eq!(locked.read("cart/1").await, "plums");
     browser.click("#announcement a.dot", "0.").await;
-    browser.until(".view .problem", "the token 'shop' is for some keys only").await;
+    browser.until(".view .problem", "the token 'shop' covers only some keys").await;
     browser.assert_no_errors_but(&REFUSED).await;
 }
 
