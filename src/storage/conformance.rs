@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod conflicts;
-mod fills;
 mod ops;
 mod siblings;
+mod state_transfer;
 mod trimming;
 
 use std::collections::BTreeMap;
@@ -366,15 +366,15 @@ macro_rules! conformance {
 }
 
 use conflicts::keys_with_siblings_are_listed;
-use fills::{
+use ops::{
+    a_log_keeps_its_id_which_no_other_has, ops_come_in_order_of_position, recent_idempotency_keys_are_recovered,
+    the_bytes_of_ops_are_known, the_log_is_read_on_from_any_position,
+};
+use state_transfer::{
     a_fill_needs_all_keys_in_order, a_state_can_be_installed_by_an_empty_store,
     a_state_that_is_not_installed_leaves_nothing, installing_a_state_is_delivering_its_ops,
     siblings_that_come_with_a_state_arrive_behind_all_others,
     snapshots_from_before_a_state_was_installed_stay_readable, the_chunks_of_a_state_are_the_state,
-};
-use ops::{
-    a_log_keeps_its_id_which_no_other_has, ops_come_in_order_of_position, recent_idempotency_keys_are_recovered,
-    the_bytes_of_ops_are_known, the_log_is_read_on_from_any_position,
 };
 
 use siblings::{siblings_are_whole_whatever_their_size, siblings_keep_their_order_of_arrival};

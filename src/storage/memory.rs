@@ -2,7 +2,7 @@
 //! restarts a node by dropping it and starting another on a clone.
 
 mod log;
-mod state_builder;
+mod state_transfer;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use self::log::MemoryLog;
-use self::state_builder::MemoryStateBuilder;
+use self::state_transfer::MemoryStateBuilder;
 use super::{
     BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogHolds, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoredOp, check_order,

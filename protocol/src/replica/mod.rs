@@ -47,7 +47,7 @@
 //!
 //! The log is trimmed. Of its old ops, only their version vector is left, the *floor*. A peer that lacks ops below the
 //! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
-//! into its own and continues from the result ([`state_transfer`], [`state_merge`], [`incoming_state`]).
+//! into its own and continues from the result ([`state_transfer`]).
 //!
 //! # Idempotency
 //!
@@ -71,7 +71,6 @@ mod delivery;
 mod duplicate_ids;
 mod effect;
 mod idempotency;
-mod incoming_state;
 mod link;
 mod members;
 mod message;
@@ -81,7 +80,6 @@ mod protocol;
 mod receive;
 mod siblings;
 mod staging;
-mod state_merge;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
@@ -96,12 +94,11 @@ pub use effect::{
     OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write, WriteError,
 };
 pub use idempotency::{KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES, REPEATS_MS};
-pub use incoming_state::{IncomingState, InvalidState, PeerState};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Entry, Key, Op, TraceContext, Value};
 pub use protocol::{Feature, Protocol};
 pub use siblings::{Sibling, Siblings};
-pub use state_merge::{LEAP, StateMerge};
+pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,

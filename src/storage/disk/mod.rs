@@ -26,7 +26,7 @@ mod record;
 mod recovery;
 mod replayed;
 mod snapshot;
-mod state_builder;
+mod state_transfer;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -47,7 +47,7 @@ use self::conflicts::ConflictChanges;
 use self::engine::{CommitChanges, Engine};
 use self::generation::{FileRemover, GenerationHome, KeyStore};
 use self::snapshot::DiskSnapshot;
-use self::state_builder::{DiskStateBuilder, SharedParts};
+use self::state_transfer::{DiskStateBuilder, SharedParts};
 use super::damage::{Damage, DamageCount, DamageNotes};
 use super::files;
 use super::oplog::{self, Appender, OpLog};

@@ -10,7 +10,7 @@ use crate::Micros;
 use crate::schedule::Settings;
 use crate::volume::{Commit, Volume};
 use crate::world::Happening;
-use crate::world::states::{Filled, Installation, Sending, Waiting};
+use crate::world::state_transfer::{Filled, Installation, Sending, Waiting};
 
 /// The wall-clock time at which simulations begin.
 const BEGIN_MS: i64 = 1_800_000_000_000;

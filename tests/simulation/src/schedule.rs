@@ -1,10 +1,10 @@
 //! Schedules: all client steps and faults with their times, generated from a seed before the simulation starts. So
 //! steps can be removed from a schedule, and the others keep their meaning.
 
-mod states;
+mod state_transfer;
 
 use fastrand::Rng;
-pub use states::{Blow, Point};
+pub use state_transfer::{Blow, Point};
 
 use crate::Micros;
 
@@ -165,7 +165,7 @@ pub fn generate(seed: u64) -> Schedule {
     let end = rng.u64(5..20) * SECOND;
     let mut steps = client_steps(&mut rng, &settings, end);
     faults(&mut rng, &settings, end, &mut steps);
-    states::add(seed, &mut settings, end, &mut steps);
+    state_transfer::add(seed, &mut settings, end, &mut steps);
     steps.sort_by_key(|step| step.at);
     Schedule { seed, settings, steps, end }
 }

@@ -5,7 +5,7 @@
 
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
-use super::state::write_chunk;
+use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
 use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state, token};
 use crate::replica::{Protocol, Push, PushAnswer, Statement};

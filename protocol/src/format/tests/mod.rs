@@ -5,7 +5,7 @@ mod backup;
 mod canonical;
 mod examples;
 mod golden;
-mod state;
+mod state_transfer;
 mod strategies;
 mod token;
 mod versions;

@@ -8,11 +8,11 @@ mod format_3;
 mod format_4;
 mod full_compaction;
 mod hot_keys;
-mod installing;
 mod memory;
 mod out_of_line;
 mod repair;
 mod restarts;
+mod state_transfer;
 mod trimming;
 
 use std::fs;

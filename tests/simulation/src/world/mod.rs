@@ -1,12 +1,12 @@
 //! Carries out a schedule, one event after the other.
 
-mod ambush;
 mod duplicate_ids;
 mod faults;
 mod finish;
 mod replication;
 mod requests;
-pub mod states;
+pub mod state_transfer;
+mod triggers;
 mod trimming;
 
 use std::cmp::Reverse;
@@ -85,7 +85,7 @@ pub struct World {
     next_value: u64,
     keys: Vec<causeway_protocol::replica::Key>,
     clients: fastrand::Rng,
-    ambushes: Vec<ambush::Ambush>,
+    ambushes: Vec<triggers::Ambush>,
     record: Record,
     is_over: bool,
     healed: bool,

@@ -8,7 +8,7 @@ use causeway_protocol::format::state::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::format::{message, state};
 use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
 
-use super::states::Waiting;
+use super::state_transfer::Waiting;
 use super::{Happening, World};
 use crate::Micros;
 use crate::network::{Kind, Letter};

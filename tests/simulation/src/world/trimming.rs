@@ -2,7 +2,7 @@
 
 use causeway_protocol::replica::View;
 
-use super::states::ABANDONED;
+use super::state_transfer::ABANDONED;
 use super::{Happening, World};
 use crate::Micros;
 use crate::machine::Machine;

@@ -25,15 +25,15 @@ const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
 const SIBLINGS: &str = "protocol/src/replica/siblings.rs";
 const DUPLICATE_IDS: &str = "protocol/src/replica/duplicate_ids.rs";
 const REPLICA: &str = "protocol/src/replica/mod.rs";
-const STATE_TRANSFER: &str = "protocol/src/replica/state_transfer.rs";
-const STATE_MERGE: &str = "protocol/src/replica/state_merge.rs";
-const INCOMING_STATE: &str = "protocol/src/replica/incoming_state.rs";
+const STATE_TRANSFER: &str = "protocol/src/replica/state_transfer/mod.rs";
+const STATE_MERGE: &str = "protocol/src/replica/state_transfer/merge.rs";
+const INCOMING_STATE: &str = "protocol/src/replica/state_transfer/incoming.rs";
 const ANCESTRY: &str = "protocol/src/causality/ancestry.rs";
 const LINEAGE: &str = "protocol/src/causality/lineage.rs";
 const CONTEXT: &str = "protocol/src/causality/context.rs";
 const REQUESTS: &str = "tests/simulation/src/world/requests.rs";
 const FAULTS: &str = "tests/simulation/src/world/faults.rs";
-const STATES: &str = "tests/simulation/src/world/states.rs";
+const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";
 const WORLD: &str = "tests/simulation/src/world/mod.rs";
 const TRIMMING: &str = "tests/simulation/src/world/trimming.rs";
 
@@ -306,9 +306,12 @@ pub(crate) const BUGS: &[Bug] = &[
             "sending.chain(filling).chain(installing).min().filter(|_| false)",
         )],
     ),
-    one("two-states-under-one-id", &[at(STATES, "if «filling.boot != boot» &&", "filling.sender != sender")]),
+    one(
+        "two-states-under-one-id",
+        &[at(SIMULATED_TRANSFER, "if «filling.boot != boot» &&", "filling.sender != sender")],
+    ),
     one(
         "state-goes-on-behind-what-is-missing",
-        &[at(STATES, "if «chunk.after != filling.through» {", "chunk.after < filling.through")],
+        &[at(SIMULATED_TRANSFER, "if «chunk.after != filling.through» {", "chunk.after < filling.through")],
     ),
 ];

@@ -6,7 +6,13 @@
 //! the transfer is. Ops that are newer than the state then come from the log. The store merges the states
 //! ([`super::StateMerge`]).
 
+mod incoming;
+mod merge;
+
 use std::sync::Arc;
+
+pub use incoming::{IncomingState, InvalidState, PeerState};
+pub use merge::{LEAP, StateMerge};
 
 use super::delivery::ReceivedOp;
 use super::effect::{Effect, InstalledState, LinkId, LinkView, MonoMs, Now, View};

@@ -3,11 +3,9 @@
 
 use std::cmp::Ordering;
 
-use super::effect::{Checkpoint, InstalledState, Totals};
-use super::op::{Entry, Key, Op};
-use super::siblings::Siblings;
-use super::state_merge::StateMerge;
+use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
+use crate::replica::{Checkpoint, Entry, InstalledState, Key, Op, Siblings, Totals};
 
 /// A peer's state that is to be merged into this node's, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

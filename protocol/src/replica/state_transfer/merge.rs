@@ -7,8 +7,8 @@
 //! it is installed, in their order on the other node: behind all ops that arrive during the transfer. Nobody knows yet
 //! how many these will be. So the siblings get positions that are [`LEAP`] ahead, and the log continues behind them.
 
-use super::siblings::{Sibling, Siblings};
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
+use crate::replica::{Sibling, Siblings};
 
 /// How far the log's positions jump when a state is installed. Far fewer than this many ops arrive during a state
 /// transfer, and no key has half this many siblings.
