@@ -62,9 +62,9 @@ impl Subject for OnDisk {
 }
 
 /// A store on disk in which each commit has its own files.
-struct InChunks(OnDisk);
+struct FilePerCommit(OnDisk);
 
-impl Subject for InChunks {
+impl Subject for FilePerCommit {
     type Store = DiskStorage;
 
     fn new() -> Self {
@@ -360,7 +360,7 @@ fn sibling_dots_are_those_of_the_siblings<S: Subject>() {
 macro_rules! conformance {
     ($($property:ident),* $(,)?) => {
         mod in_memory { $(#[test] fn $property() { super::$property::<super::InMemory>(); })* }
-        mod in_chunks { $(#[test] fn $property() { super::$property::<super::InChunks>(); })* }
+        mod in_chunks { $(#[test] fn $property() { super::$property::<super::FilePerCommit>(); })* }
         mod on_disk { $(#[test] fn $property() { super::$property::<super::OnDisk>(); })* }
     };
 }
@@ -371,8 +371,8 @@ use ops::{
     the_bytes_of_ops_are_known, the_log_is_read_on_from_any_position,
 };
 use state_transfer::{
-    a_fill_needs_all_keys_in_order, a_state_can_be_installed_by_an_empty_store,
-    a_state_that_is_not_installed_leaves_nothing, installing_a_state_is_delivering_its_ops,
+    a_state_can_be_installed_by_an_empty_store, a_state_that_is_not_installed_leaves_nothing,
+    a_state_transfer_needs_all_keys_in_order, installing_a_state_is_delivering_its_ops,
     siblings_that_come_with_a_state_arrive_behind_all_others,
     snapshots_from_before_a_state_was_installed_stay_readable, the_chunks_of_a_state_are_the_state,
 };
@@ -383,7 +383,7 @@ use trimming::{a_trimmed_log_has_the_rest, what_is_held_is_not_trimmed};
 conformance!(
     a_trimmed_log_has_the_rest,
     what_is_held_is_not_trimmed,
-    a_fill_needs_all_keys_in_order,
+    a_state_transfer_needs_all_keys_in_order,
     a_state_can_be_installed_by_an_empty_store,
     a_state_that_is_not_installed_leaves_nothing,
     installing_a_state_is_delivering_its_ops,

@@ -25,7 +25,7 @@ pub(super) struct DamageCount(Arc<AtomicU64>);
 
 /// Notes the damage of one part of a store.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DamageNotes {
+pub(super) struct DamageTracker {
     is_damaged: Arc<AtomicBool>,
     found: DamageCount,
 }
@@ -40,14 +40,14 @@ impl DamageCount {
     }
 }
 
-impl DamageNotes {
+impl DamageTracker {
     /// For a part without known damage.
     pub(super) fn new(found: DamageCount) -> Self {
         Self { is_damaged: Arc::default(), found }
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.
-    pub(super) fn noted<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
         if matches!(outcome, Err(StorageError::Damaged { .. })) {
             self.is_damaged.store(true, Ordering::SeqCst);
             self.found.count();

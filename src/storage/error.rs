@@ -24,7 +24,7 @@ pub enum StorageError {
 impl From<InvalidState> for StorageError {
     fn from(error: InvalidState) -> Self {
         match error {
-            InvalidState::Lacks | InvalidState::Gap(_) => Self::Unfit(error.to_string()),
+            InvalidState::MissingOps | InvalidState::Gap(_) => Self::Unfit(error.to_string()),
             other => Self::Engine(other.to_string()),
         }
     }

@@ -46,7 +46,7 @@ struct MemoryDisk {
     /// The version vector of the ops that the log no longer has.
     floor: VersionVector,
     /// The number of state transfers begun. Only the last can be installed.
-    fills: u64,
+    transfers: u64,
     failed: bool,
 }
 
@@ -160,8 +160,8 @@ impl Storage for MemoryStorage {
     fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
         let number = {
             let mut disk = self.write()?;
-            disk.fills += 1;
-            disk.fills
+            disk.transfers += 1;
+            disk.transfers
         };
         Ok(Box::new(MemoryStateBuilder::begin(self, number, peer, basis)?))
     }

@@ -6,8 +6,8 @@ use minicbor::{Decode, Encode};
 use super::{FormatError, dto};
 use crate::causality::Dot;
 
-const QUESTION: &str = "question";
-const FACTS: &str = "facts";
+const REQUEST: &str = "question";
+const REPORT: &str = "facts";
 const VERSION: u8 = 1;
 
 /// Asks a node for its [`NodeReport`].
@@ -226,23 +226,23 @@ pub struct WriteReceipt {
     pub waits_for: Vec<Dot>,
 }
 
-pub fn encode_question(question: &ReportRequest) -> Vec<u8> {
-    dto::seal(VERSION, question)
+pub fn encode_question(request: &ReportRequest) -> Vec<u8> {
+    dto::seal(VERSION, request)
 }
 
 pub fn decode_question(bytes: &[u8]) -> Result<ReportRequest, FormatError> {
-    let question: ReportRequest = dto::open(QUESTION, VERSION, bytes)?;
-    question.about.map_or(Ok(()), |dot| dto::check_dot(QUESTION, dot).map(drop))?;
-    Ok(question)
+    let request: ReportRequest = dto::open(REQUEST, VERSION, bytes)?;
+    request.about.map_or(Ok(()), |dot| dto::check_dot(REQUEST, dot).map(drop))?;
+    Ok(request)
 }
 
-pub fn encode_facts(facts: &NodeReport) -> Vec<u8> {
-    dto::seal(VERSION, facts)
+pub fn encode_facts(report: &NodeReport) -> Vec<u8> {
+    dto::seal(VERSION, report)
 }
 
 pub fn decode_facts(bytes: &[u8]) -> Result<NodeReport, FormatError> {
-    let facts: NodeReport = dto::open(FACTS, VERSION, bytes)?;
-    let of_receipt = facts.receipt.iter().flat_map(|receipt| receipt.waits_for.iter().chain([&receipt.dot]));
-    facts.vector.iter().chain(of_receipt).try_for_each(|dot| dto::check_dot(FACTS, *dot).map(drop))?;
-    Ok(facts)
+    let report: NodeReport = dto::open(REPORT, VERSION, bytes)?;
+    let of_receipt = report.receipt.iter().flat_map(|receipt| receipt.waits_for.iter().chain([&receipt.dot]));
+    report.vector.iter().chain(of_receipt).try_for_each(|dot| dto::check_dot(REPORT, *dot).map(drop))?;
+    Ok(report)
 }

@@ -51,7 +51,7 @@ impl DeliveryBuffer {
     /// Whether an op was refused and the buffer is still more than half full. (Whether there is room right now would
     /// change with every op.)
     pub(super) fn is_full(&self) -> bool {
-        self.refused && self.is_half_taken()
+        self.refused && self.is_over_half_full()
     }
 
     pub(super) fn contains(&self, dot: Dot) -> bool {
@@ -77,7 +77,7 @@ impl DeliveryBuffer {
     /// Keeps a new op until `missing` is staged.
     pub(super) fn insert(&mut self, received: ReceivedOp, missing: Dot) -> Result<(), BufferFull> {
         let has_room = self.waiting.len() < self.max_ops && self.bytes + size(&received.op) <= self.max_bytes;
-        self.refused = (self.refused || !has_room) && self.is_half_taken();
+        self.refused = (self.refused || !has_room) && self.is_over_half_full();
         if !has_room {
             return Err(BufferFull);
         }
@@ -109,7 +109,7 @@ impl DeliveryBuffer {
         std::mem::take(&mut self.waiting).into_values().map(|(received, _)| received).collect()
     }
 
-    fn is_half_taken(&self) -> bool {
+    fn is_over_half_full(&self) -> bool {
         self.waiting.len() > self.max_ops / 2 || self.bytes > self.max_bytes / 2
     }
 
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_and_put_back_leaves_it_as_full_as_it_was() {
+    fn ops_that_are_put_back_keep_the_buffer_full() {
         let missing = |counter| ORIGIN.dot(counter);
         let mut buffer = DeliveryBuffer::new(100, 100);
         for counter in [11, 12] {

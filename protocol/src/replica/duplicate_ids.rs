@@ -54,7 +54,7 @@ struct DuplicateId {
 }
 
 impl ProcessRun {
-    fn lived_after_the_first_of(&self, other: &ProcessRun) -> bool {
+    fn was_alive_after_start_of(&self, other: &ProcessRun) -> bool {
         self.echoed > other.mark
     }
 }
@@ -88,7 +88,7 @@ impl DuplicateIds {
         let runs = self.runs.get(&node)?;
         let own = runs.iter().find(|run| run.boot == boot)?;
         let others = runs.iter().filter(|run| run.boot != boot);
-        let proven = others.filter(|run| run.lived_after_the_first_of(own) && own.lived_after_the_first_of(run));
+        let proven = others.filter(|run| run.was_alive_after_start_of(own) && own.was_alive_after_start_of(run));
         proven.map(|run| run.alive).max()
     }
 
@@ -110,7 +110,7 @@ impl DuplicateIds {
 impl Replica {
     /// Records the run that pushed. If its node id is a duplicate, returns how many milliseconds ago the other process
     /// was last proven to be alive.
-    pub(super) fn hear_run(
+    pub(super) fn record_run(
         &mut self,
         now: Now,
         sender: &Statement,
@@ -129,31 +129,31 @@ impl Replica {
             // The sender echoed a statement of this run, so both were alive at once. The answer shows the sender its
             // own id.
             let alive = self.duplicate_ids.alive(node, boot);
-            alive.into_iter().for_each(|alive| self.claim_twin(now, node, alive, effects));
+            alive.into_iter().for_each(|alive| self.claim_duplicate_id(now, node, alive, effects));
             return None;
         }
         let other = self.duplicate_ids.other_of(node, boot)?;
         let own = self.duplicate_ids.alive(node, boot)?;
-        self.claim_twin(now, node, other.min(own), effects);
+        self.claim_duplicate_id(now, node, other.min(own), effects);
         Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)
     }
 
     /// An unexpected node answered a push of this node. If it has this node's id, it is another process.
     pub(super) fn answered_by_own_id(&mut self, now: Now, answering: &Statement, effects: &mut Vec<Effect>) {
         if answering.node == self.options.node && answering.boot != self.boot {
-            self.claim_twin(now, self.options.node, now.mono, effects);
+            self.claim_duplicate_id(now, self.options.node, now.mono, effects);
         }
     }
 
     /// A peer reported how long ago another process with this node's id was last proven to be alive.
-    pub(super) fn told_of_twin(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
+    pub(super) fn duplicate_id_reported(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
         if age_ms < PROOF_MS {
-            self.claim_twin(now, self.options.node, proven, effects);
+            self.claim_duplicate_id(now, self.options.node, proven, effects);
         }
     }
 
-    fn claim_twin(&mut self, now: Now, node: NodeId, proven: MonoMs, effects: &mut Vec<Effect>) {
+    fn claim_duplicate_id(&mut self, now: Now, node: NodeId, proven: MonoMs, effects: &mut Vec<Effect>) {
         if now.mono.since(proven) >= PROOF_MS {
             return;
         }
@@ -165,7 +165,7 @@ impl Replica {
     }
 
     /// Ends claims without a recent proof.
-    pub(super) fn expire_twins(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
+    pub(super) fn expire_duplicate_ids(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
         self.duplicate_ids.claims.retain(|node, claim| {
             let holds = now.since(claim.proven) < PROOF_MS;
             if !holds {

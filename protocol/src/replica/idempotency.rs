@@ -63,7 +63,7 @@ impl IdempotencyEntry {
 /// The cached ops, and the repeated requests that wait until the first is durable.
 #[derive(Debug)]
 pub(super) struct IdempotencyCache {
-    known: BTreeMap<Arc<str>, IdempotencyEntry>,
+    entries: BTreeMap<Arc<str>, IdempotencyEntry>,
     /// When each key expires, in order of arrival.
     order: VecDeque<(MonoMs, Arc<str>)>,
     /// Ops from the log at the start. They enter the cache with the first input, which tells the time.
@@ -81,7 +81,7 @@ struct WaitingRepeat {
 
 impl IdempotencyCache {
     pub(super) fn new(earlier: KeyedOps) -> Self {
-        Self { known: BTreeMap::new(), order: VecDeque::new(), earlier, waiting: Vec::new() }
+        Self { entries: BTreeMap::new(), order: VecDeque::new(), earlier, waiting: Vec::new() }
     }
 
     /// Adds an op that was just staged, if it has a key.
@@ -93,27 +93,27 @@ impl IdempotencyCache {
 
     fn find(&mut self, now: Now, key: &str) -> Option<IdempotencyEntry> {
         self.forget_old(now);
-        self.known.get(key).copied()
+        self.entries.get(key).copied()
     }
 
-    fn remember(&mut self, key: Arc<str>, until: MonoMs, known: IdempotencyEntry) {
-        if self.known.contains_key(&key) {
+    fn remember(&mut self, key: Arc<str>, until: MonoMs, cached: IdempotencyEntry) {
+        if self.entries.contains_key(&key) {
             return;
         }
         if self.order.len() >= MAX_KEYS {
             self.forget_first();
         }
-        self.known.insert(key.clone(), known);
+        self.entries.insert(key.clone(), cached);
         // Clock readings of different nodes may be slightly out of order.
         let until = self.order.back().map_or(until, |(last, _)| until.max(*last));
         self.order.push_back((until, key));
     }
 
     fn forget_old(&mut self, now: Now) {
-        for (key, hlc, known) in std::mem::take(&mut self.earlier).0 {
+        for (key, hlc, cached) in std::mem::take(&mut self.earlier).0 {
             let age = now.wall.0.saturating_sub(hlc.wall().0);
             if age < REPEATS_MS {
-                self.remember(key, MonoMs(now.mono.0.saturating_add(REPEATS_MS - age)), known);
+                self.remember(key, MonoMs(now.mono.0.saturating_add(REPEATS_MS - age)), cached);
             }
         }
         while self.order.front().is_some_and(|(until, _)| *until <= now.mono) {
@@ -123,7 +123,7 @@ impl IdempotencyCache {
 
     fn forget_first(&mut self) {
         if let Some((_, key)) = self.order.pop_front() {
-            self.known.remove(&key);
+            self.entries.remove(&key);
         }
     }
 }
@@ -138,7 +138,7 @@ impl Replica {
         entries: &[(Key, Option<Value>)],
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let Some(IdempotencyEntry { dot, position, fingerprint: first }) = self.repeats.find(now, &once.key) else {
+        let Some(IdempotencyEntry { dot, position, fingerprint: first }) = self.idempotency.find(now, &once.key) else {
             return false;
         };
         let outcome = if fingerprint(entries.iter().map(|(key, value)| (key, value.as_ref()))) == first {
@@ -151,7 +151,7 @@ impl Replica {
         if position <= self.durable {
             effects.push(Effect::Written { request, outcome });
         } else {
-            self.repeats.waiting.push(WaitingRepeat { position, request, outcome });
+            self.idempotency.waiting.push(WaitingRepeat { position, request, outcome });
             if self.read_only {
                 self.fail_repeats(effects);
             }
@@ -162,13 +162,13 @@ impl Replica {
     /// Answers the repeated requests whose ops are durable now.
     pub(super) fn answer_repeats(&mut self, effects: &mut Vec<Effect>) {
         let durable = self.durable;
-        let ready = self.repeats.waiting.extract_if(.., |waiting| waiting.position <= durable);
+        let ready = self.idempotency.waiting.extract_if(.., |waiting| waiting.position <= durable);
         effects.extend(ready.map(|WaitingRepeat { request, outcome, .. }| Effect::Written { request, outcome }));
     }
 
     /// Answers all waiting requests: the outcome of their ops is unknown.
     pub(super) fn fail_repeats(&mut self, effects: &mut Vec<Effect>) {
-        for WaitingRepeat { request, outcome, .. } in std::mem::take(&mut self.repeats.waiting) {
+        for WaitingRepeat { request, outcome, .. } in std::mem::take(&mut self.idempotency.waiting) {
             let outcome = outcome.and(Err(WriteError::OutcomeUnknown));
             effects.push(Effect::Written { request, outcome });
         }
@@ -213,41 +213,41 @@ mod tests {
         Op { dot, parents, deps, hlc: Hlc::at(wall), entries, trace: None, idempotency_key }
     }
 
-    fn found(repeats: &mut IdempotencyCache, now: Now, key: &str) -> Option<u64> {
-        repeats.find(now, key).map(|known| known.dot.counter)
+    fn found(idempotency: &mut IdempotencyCache, now: Now, key: &str) -> Option<u64> {
+        idempotency.find(now, key).map(|cached| cached.dot.counter)
     }
 
     #[test]
     fn the_oldest_keys_make_room() {
-        let mut repeats = IdempotencyCache::new(KeyedOps::default());
+        let mut idempotency = IdempotencyCache::new(KeyedOps::default());
         let mut earlier = KeyedOps::default();
         let count = MAX_KEYS as u64 + 2;
         for counter in 1..=count {
             let op = op(&counter.to_string(), counter, START.wall);
-            repeats.note(START, counter, &op);
+            idempotency.note(START, counter, &op);
             earlier.note(counter, &op);
         }
-        for mut repeats in [repeats, IdempotencyCache::new(earlier)] {
-            for (counter, known) in [(1, false), (2, false), (3, true), (count, true)] {
-                assert_eq!(found(&mut repeats, START, &counter.to_string()).is_some(), known, "{counter}");
+        for mut idempotency in [idempotency, IdempotencyCache::new(earlier)] {
+            for (counter, cached) in [(1, false), (2, false), (3, true), (count, true)] {
+                assert_eq!(found(&mut idempotency, START, &counter.to_string()).is_some(), cached, "{counter}");
             }
-            assert_eq!((repeats.known.len(), repeats.order.len()), (MAX_KEYS, MAX_KEYS));
+            assert_eq!((idempotency.entries.len(), idempotency.order.len()), (MAX_KEYS, MAX_KEYS));
         }
     }
 
     #[test]
     fn keys_are_forgotten_in_the_order_in_which_they_came() {
-        let mut repeats = IdempotencyCache::new(KeyedOps::default());
-        repeats.note(START, 1, &op("a", 1, START.wall));
-        repeats.note(later(5), 2, &op("b", 2, START.wall));
+        let mut idempotency = IdempotencyCache::new(KeyedOps::default());
+        idempotency.note(START, 1, &op("a", 1, START.wall));
+        idempotency.note(later(5), 2, &op("b", 2, START.wall));
         // The first op with a key counts, and a later one does not extend its time.
-        repeats.note(later(7), 3, &op("a", 3, START.wall));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS - 1), "a"), Some(1));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS), "a"), None);
-        assert_eq!(found(&mut repeats, later(REPEATS_MS + 4), "b"), Some(2));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS + 5), "b"), None);
-        repeats.note(later(REPEATS_MS + 6), 4, &op("a", 4, START.wall));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS + 7), "a"), Some(4));
+        idempotency.note(later(7), 3, &op("a", 3, START.wall));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "a"), Some(1));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS), "a"), None);
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 4), "b"), Some(2));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 5), "b"), None);
+        idempotency.note(later(REPEATS_MS + 6), 4, &op("a", 4, START.wall));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 7), "a"), Some(4));
     }
 
     #[test]
@@ -258,30 +258,30 @@ mod tests {
         earlier.note(2, &op("a", 2, ago(REPEATS_MS - 10)));
         earlier.note(3, &op("of a fast clock", 3, later(60_000).wall));
         earlier.note(4, &op("behind it", 4, ago(REPEATS_MS - 20)));
-        let mut repeats = IdempotencyCache::new(earlier.clone());
-        assert_eq!(found(&mut repeats, START, "too old"), None);
-        assert_eq!(found(&mut repeats, later(9), "a"), Some(2));
-        assert_eq!(found(&mut repeats, later(10), "a"), None);
-        assert_eq!(found(&mut repeats, later(REPEATS_MS - 1), "of a fast clock"), Some(3));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS - 1), "behind it"), Some(4));
-        assert_eq!(found(&mut repeats, later(REPEATS_MS), "behind it"), None);
+        let mut idempotency = IdempotencyCache::new(earlier.clone());
+        assert_eq!(found(&mut idempotency, START, "too old"), None);
+        assert_eq!(found(&mut idempotency, later(9), "a"), Some(2));
+        assert_eq!(found(&mut idempotency, later(10), "a"), None);
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "of a fast clock"), Some(3));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "behind it"), Some(4));
+        assert_eq!(found(&mut idempotency, later(REPEATS_MS), "behind it"), None);
 
         // If the logged op's key had expired at the start, the next op with that key counts.
-        let mut repeats = IdempotencyCache::new(earlier);
-        repeats.note(START, 5, &op("too old", 5, START.wall));
-        repeats.note(START, 6, &op("a", 6, START.wall));
-        assert_eq!(found(&mut repeats, START, "too old"), Some(5));
-        assert_eq!(found(&mut repeats, START, "a"), Some(2));
+        let mut idempotency = IdempotencyCache::new(earlier);
+        idempotency.note(START, 5, &op("too old", 5, START.wall));
+        idempotency.note(START, 6, &op("a", 6, START.wall));
+        assert_eq!(found(&mut idempotency, START, "too old"), Some(5));
+        assert_eq!(found(&mut idempotency, START, "a"), Some(2));
     }
 
     #[test]
     fn an_op_with_a_longer_key_is_not_found_by_it() {
         let (longest, longer) = ("k".repeat(MAX_IDEMPOTENCY_KEY_BYTES), "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES + 1));
-        let mut repeats = IdempotencyCache::new(KeyedOps::default());
-        repeats.note(START, 1, &op(&longer, 1, START.wall));
-        repeats.note(START, 2, &op(&longest, 2, START.wall));
-        assert_eq!(found(&mut repeats, START, &longer), None);
-        assert_eq!(found(&mut repeats, START, &longest), Some(2));
+        let mut idempotency = IdempotencyCache::new(KeyedOps::default());
+        idempotency.note(START, 1, &op(&longer, 1, START.wall));
+        idempotency.note(START, 2, &op(&longest, 2, START.wall));
+        assert_eq!(found(&mut idempotency, START, &longer), None);
+        assert_eq!(found(&mut idempotency, START, &longest), Some(2));
     }
 
     #[test]

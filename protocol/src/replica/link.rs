@@ -7,7 +7,7 @@ use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, 
 use super::message::{Echo, Push, PushAnswer, Rejection, Statement};
 use super::peer_progress::{self, PeerProgress};
 use super::protocol::Feature;
-use super::state_transfer::STATE_AGAIN_MS;
+use super::state_transfer::TRANSFER_RETRY_MS;
 use super::{Replica, ReplicaOptions};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
 
@@ -38,11 +38,11 @@ pub(super) struct Link {
     node: Option<NodeId>,
     /// Whether the id is configured. If not, `node` is the id that the address answered with first.
     configured: bool,
-    known: Option<PeerProgress>,
+    progress: Option<PeerProgress>,
     old_boots: VecDeque<u64>,
     /// Ops that the peer took but its newest statement does not include.
     sent: BTreeMap<Origin, SentOps>,
-    under_way: bool,
+    in_flight: bool,
     /// Whether the message under way was meant to carry ops.
     with_ops: bool,
     /// Whether it is a chunk of this node's state.
@@ -54,9 +54,9 @@ pub(super) struct Link {
     /// The earliest time to offer this node's state.
     pub(super) state_at: MonoMs,
     /// Whether the last thing sent to the peer, digests aside, was a chunk of this node's state.
-    is_being_filled: bool,
+    in_state_transfer: bool,
     /// When something was last sent.
-    asked: Option<MonoMs>,
+    last_sent: Option<MonoMs>,
     /// The next time at which there may be something to send. Events that may change this reset it.
     due: MonoMs,
     /// Since when the peer is away. A single quick failure does not count.
@@ -106,35 +106,35 @@ impl Link {
     }
 
     pub(super) fn view(&self) -> LinkView {
-        let known = self.known.as_ref();
+        let progress = self.progress.as_ref();
         LinkView {
             node: self.node,
             away_since: self.away.map(|since| since.wall),
             heard: self.heard,
-            vector: known.map(|known| known.statement.vector.clone()),
-            implied: known.map_or_else(Vec::new, |known| known.implied.clone()),
-            protocol: known.map(|known| known.statement.protocol),
+            vector: progress.map(|progress| progress.statement.vector.clone()),
+            implied: progress.map_or_else(Vec::new, |progress| progress.implied.clone()),
+            protocol: progress.map(|progress| progress.statement.protocol),
         }
     }
 
     fn lacks(&mut self, applied: &VersionVector, ancestry: &Arc<Ancestry>) -> Arc<[OpRange]> {
-        self.known.as_mut().map_or_else(Default::default, |known| known.lacks(applied, ancestry))
+        self.progress.as_mut().map_or_else(Default::default, |progress| progress.lacks(applied, ancestry))
     }
 
     /// Whether `statement` is newer than the known one. A statement of an earlier boot counts only in an answer,
     /// because only an answer proves which process is at the peer's address.
-    fn is_news(&self, statement: &Statement, answers: bool) -> bool {
-        match &self.known {
-            Some(known) if known.statement.boot == statement.boot => known.statement.number < statement.number,
+    fn is_newer(&self, statement: &Statement, answers: bool) -> bool {
+        match &self.progress {
+            Some(progress) if progress.statement.boot == statement.boot => progress.statement.number < statement.number,
             _ => answers || !self.old_boots.contains(&statement.boot),
         }
     }
 
     /// Replaces the peer's statement with a newer one. Implied ops that the same boot reported earlier stay valid.
-    fn replace_known(&mut self, statement: Statement, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
+    fn replace_progress(&mut self, statement: Statement, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
-        if let Some(old) = self.known.take_if(|old| old.statement.boot == statement.boot) {
+        if let Some(old) = self.progress.take_if(|old| old.statement.boot == statement.boot) {
             answered |= old.answered();
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
@@ -143,7 +143,7 @@ impl Link {
         }
         let boot = statement.boot;
         // An old statement of another boot: `take_if` removed one of the same boot.
-        if let Some(old) = self.known.replace(PeerProgress::new(statement, implied, answered)) {
+        if let Some(old) = self.progress.replace(PeerProgress::new(statement, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
             self.old_boots.push_back(old.statement.boot);
             if self.old_boots.len() > MAX_OLD_BOOTS {
@@ -179,11 +179,11 @@ impl Link {
     }
 
     fn wants_state(&self) -> bool {
-        self.known.as_ref().is_some_and(|known| known.statement.wants_state)
+        self.progress.as_ref().is_some_and(|progress| progress.statement.wants_state)
     }
 
-    fn takes_states(&self) -> bool {
-        self.known.as_ref().is_some_and(|known| known.statement.protocol.has(Feature::StateTransfer))
+    fn supports_state_transfer(&self) -> bool {
+        self.progress.as_ref().is_some_and(|progress| progress.statement.protocol.has(Feature::StateTransfer))
     }
 
     /// Returns the lacking ops that this node must send: its own, and those that it forwards.
@@ -226,7 +226,7 @@ impl Link {
 #[cfg(test)]
 impl Replica {
     pub(super) fn is_under_way(&self, id: LinkId) -> bool {
-        self.links[id.0].under_way
+        self.links[id.0].in_flight
     }
 }
 
@@ -262,7 +262,7 @@ impl Replica {
 
     fn next(&mut self, id: LinkId, now: MonoMs) -> LinkAction {
         let link = &mut self.links[id.0];
-        if link.under_way {
+        if link.in_flight {
             return LinkAction::Wait(NEVER);
         }
         if now < link.retry_at {
@@ -276,7 +276,7 @@ impl Replica {
         }
         let digest_at = self.digest_at(link);
         // A node whose own keys are damaged can't send its state.
-        let state_at = if link.takes_states() && !self.wants_state { link.state_at } else { NEVER };
+        let state_at = if link.supports_state_transfer() && !self.wants_state { link.state_at } else { NEVER };
         let is_trimmed = peer_progress::is_trimmed(&wanted, &self.floor, &self.ancestry);
         let needs_state = is_trimmed || link.wants_state();
         if needs_state && state_at <= now {
@@ -292,13 +292,13 @@ impl Replica {
 
     /// Returns when to ask an answering peer for a new statement, if nothing else is sent to it.
     fn digest_at(&self, link: &Link) -> MonoMs {
-        let Some(asked) = link.asked else { return MonoMs(0) };
+        let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let ReplicaOptions { digest_interval_ms: interval_ms, digests_an_interval: share, .. } = self.options;
         if link.stuck {
-            return MonoMs(asked.0 + interval_ms);
+            return MonoMs(last_sent.0 + interval_ms);
         }
         let answering = self.links.iter().filter(|link| link.failures == 0).count();
-        MonoMs(asked.0 + interval_ms * answering.max(share) as u64 / share as u64)
+        MonoMs(last_sent.0 + interval_ms * answering.max(share) as u64 / share as u64)
     }
 
     fn offer(&mut self, id: LinkId, now: Now, effects: &mut Vec<Effect>) {
@@ -313,11 +313,11 @@ impl Replica {
         let sender = self.statement();
         let link = &mut self.links[id.0];
         let probe = link.failures > 0 || (ops.is_empty() && !state);
-        link.under_way = true;
+        link.in_flight = true;
         link.due = NEVER;
         (link.with_ops, link.with_state) = (!probe && !state, state);
-        link.is_being_filled = state || (link.is_being_filled && probe);
-        link.asked = Some(now.mono);
+        link.in_state_transfer = state || (link.in_state_transfer && probe);
+        link.last_sent = Some(now.mono);
         let push =
             Push { cluster: self.options.cluster.clone(), to: link.node, sender, ops: Vec::new(), echo: link.echo };
         effects.push(Effect::Send(SendOrder { link: id, push, ops, probe, state }));
@@ -366,7 +366,7 @@ impl Replica {
         }
         self.learn(now, id, answer.receiver, Some(answer.implied), effects);
         if let Some(age_ms) = answer.duplicate_ms {
-            self.told_of_twin(now, age_ms, effects);
+            self.duplicate_id_reported(now, age_ms, effects);
         }
         let link = &mut self.links[id.0];
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
@@ -390,19 +390,19 @@ impl Replica {
         let link = &mut self.links[id.0];
         link.note_push(false);
         if std::mem::take(&mut link.with_state) {
-            link.state_at = MonoMs(now.mono.0 + STATE_AGAIN_MS);
+            link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
         link.sent.clear();
         link.back_off(now.mono, random);
         if matches!(rejection, Some(Rejection::Misdirected { .. })) && !link.configured {
             // Another node has that address now. Its next answer tells which.
             link.node = None;
-            link.known = None;
+            link.progress = None;
             link.lags.clear();
             link.forward.clear();
         }
         // A single quick failure may be due to a stale connection.
-        let silent = link.asked.is_some_and(|asked| now.mono.since(asked) >= SILENT_MS);
+        let silent = link.last_sent.is_some_and(|last_sent| now.mono.since(last_sent) >= SILENT_MS);
         if (link.failures >= 2 || silent) && link.away.is_none() {
             link.away = Some(now);
             effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Away });
@@ -412,7 +412,7 @@ impl Replica {
     /// The message under way was answered or failed. `failures` counts failures in a row.
     fn ended(&mut self, id: LinkId, failures: u32) {
         let link = &mut self.links[id.0];
-        link.under_way = false;
+        link.in_flight = false;
         link.touch();
         let before = std::mem::replace(&mut link.failures, failures);
         if (before == 0) != (failures == 0) {
@@ -446,22 +446,22 @@ impl Replica {
         let ReplicaOptions { node: own, forward_after_ms, .. } = self.options;
         let link = &mut self.links[id.0];
         link.heard = Some(now.wall);
-        if !link.is_news(&statement, implied.is_some()) {
+        if !link.is_newer(&statement, implied.is_some()) {
             return;
         }
         let before = link.lacks(&self.applied, &self.ancestry);
         let peer = statement.node;
-        link.replace_known(statement, implied, &self.ancestry);
+        link.replace_progress(statement, implied, &self.ancestry);
         let lacks = link.lacks(&self.applied, &self.ancestry);
         link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
-        let is_clear = |known: &PeerProgress| known.unclear(&self.applied, &self.ancestry).is_empty();
-        link.stuck = !link.known.as_ref().is_none_or(is_clear)
-            || lacks.iter().any(|range| !peer_progress::has_come(range, &before));
+        let is_clear = |progress: &PeerProgress| progress.unclear(&self.applied, &self.ancestry).is_empty();
+        link.stuck = !link.progress.as_ref().is_none_or(is_clear)
+            || lacks.iter().any(|range| !peer_progress::has_progressed(range, &before));
         let owned = before.iter().filter(|range| range.origin.node == own);
-        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::less(range, &lacks)).collect();
+        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_part(range, &lacks)).collect();
         if !ops.is_empty() {
             let by_state =
-                self.links[id.0].is_being_filled && peer_progress::is_trimmed(&ops, &self.floor, &self.ancestry);
+                self.links[id.0].in_state_transfer && peer_progress::is_trimmed(&ops, &self.floor, &self.ancestry);
             effects.push(Effect::Acknowledged { peer, ops, by_state });
         }
     }

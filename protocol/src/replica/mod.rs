@@ -219,7 +219,7 @@ pub struct Replica {
     links: Vec<Link>,
     /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
     unknown: BTreeMap<NodeId, WallMs>,
-    repeats: IdempotencyCache,
+    idempotency: IdempotencyCache,
     duplicate_ids: DuplicateIds,
     read_only: bool,
     /// Whether stored keys are damaged, so that this node needs a peer's state.
@@ -255,7 +255,7 @@ impl Replica {
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             links: options.peers.iter().map(|node| Link::new(*node)).collect(),
             unknown: BTreeMap::new(),
-            repeats: IdempotencyCache::new(keyed),
+            idempotency: IdempotencyCache::new(keyed),
             duplicate_ids: DuplicateIds::default(),
             read_only: false,
             wants_state: false,
@@ -288,7 +288,7 @@ impl Replica {
             Input::Tick => {}
         }
         if may_offer {
-            self.expire_twins(now.mono, &mut effects);
+            self.expire_duplicate_ids(now.mono, &mut effects);
             self.offer_all(now, &mut effects);
         }
         effects

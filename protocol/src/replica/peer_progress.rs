@@ -17,7 +17,7 @@ pub(super) struct PeerProgress {
     answered: bool,
     /// The last result of `lacks`. It may have tens of thousands of origins and is needed several times for each
     /// answer.
-    lacked: Option<MissingOps>,
+    cached: Option<MissingOps>,
 }
 
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ struct MissingOps {
 
 impl PeerProgress {
     pub(super) fn new(statement: Statement, implied: Vec<Dot>, answered: bool) -> Self {
-        Self { statement, implied, answered, lacked: None }
+        Self { statement, implied, answered, cached: None }
     }
 
     pub(super) fn answered(&self) -> bool {
@@ -49,15 +49,15 @@ impl PeerProgress {
     /// Returns the ops that a state at `vector` includes and the peer lacks, except those of `unclear` nodes. One range
     /// for each origin, in order.
     pub(super) fn lacks(&mut self, vector: &VersionVector, ancestry: &Arc<Ancestry>) -> Arc<[OpRange]> {
-        let is_of = |lacked: &&MissingOps| lacked.vector == *vector && Arc::ptr_eq(&lacked.ancestry, ancestry);
-        if let Some(lacked) = self.lacked.as_ref().filter(is_of) {
-            return lacked.ranges.clone();
+        let is_of = |cached: &&MissingOps| cached.vector == *vector && Arc::ptr_eq(&cached.ancestry, ancestry);
+        if let Some(cached) = self.cached.as_ref().filter(is_of) {
+            return cached.ranges.clone();
         }
         let (theirs, unclear) = (&self.statement.vector, self.unclear(vector, ancestry));
         let open = vector.above(theirs).filter(|last| !unclear.contains(&last.origin.node)).collect();
         let ranges: Arc<[OpRange]> = walk(theirs, &self.implied, open, ancestry).into();
         let (vector, ancestry) = (vector.clone(), ancestry.clone());
-        self.lacked.insert(MissingOps { vector, ancestry, ranges }).ranges.clone()
+        self.cached.insert(MissingOps { vector, ancestry, ranges }).ranges.clone()
     }
 }
 
@@ -112,7 +112,7 @@ fn have(theirs: &VersionVector, implied: &VersionVector, origin: Origin, ancestr
 }
 
 /// Returns the range of `origin`. `ranges` must be in order.
-pub(super) fn of(ranges: &[OpRange], origin: Origin) -> Option<&OpRange> {
+pub(super) fn range_of(ranges: &[OpRange], origin: Origin) -> Option<&OpRange> {
     ranges.binary_search_by_key(&origin, |range| range.origin).ok().map(|place| &ranges[place])
 }
 
@@ -130,13 +130,13 @@ fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
 }
 
 /// Whether the peer received ops of this origin since it lacked `before`.
-pub(super) fn has_come(lacking: &OpRange, before: &[OpRange]) -> bool {
-    of(before, lacking.origin).is_some_and(|before| before.first < lacking.first)
+pub(super) fn has_progressed(lacking: &OpRange, before: &[OpRange]) -> bool {
+    range_of(before, lacking.origin).is_some_and(|before| before.first < lacking.first)
 }
 
 /// Returns the part of `range` that the peer no longer lacks.
-pub(super) fn less(range: &OpRange, lacks: &[OpRange]) -> Option<OpRange> {
-    let last = match of(lacks, range.origin) {
+pub(super) fn acknowledged_part(range: &OpRange, lacks: &[OpRange]) -> Option<OpRange> {
+    let last = match range_of(lacks, range.origin) {
         Some(still) => range.last.min(still.first - 1),
         None => range.last,
     };

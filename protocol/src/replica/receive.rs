@@ -41,7 +41,7 @@ impl Replica {
             effects.push(Effect::Pushed { request, outcome: Err(rejection) });
             return;
         }
-        let duplicate_ms = self.hear_run(now, &push.sender, push.echo, effects);
+        let duplicate_ms = self.record_run(now, &push.sender, push.echo, effects);
         let mut outcome = PushOutcome { sender: push.sender.vector.clone(), duplicate_ms, ..PushOutcome::default() };
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
@@ -73,8 +73,8 @@ impl Replica {
         self.check_sender(push.sender.node)?;
         let own = self.options.node;
         // Another process with this node's id gets an answer, so that both learn of the duplicate node id.
-        let is_twin = push.sender.node == own && push.sender.boot != self.boot;
-        if push.to.is_some_and(|node| node != own) && !is_twin {
+        let is_duplicate = push.sender.node == own && push.sender.boot != self.boot;
+        if push.to.is_some_and(|node| node != own) && !is_duplicate {
             return Err(Rejection::Misdirected { actual: own });
         }
         if self.read_only && !push.ops.is_empty() {

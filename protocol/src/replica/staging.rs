@@ -110,7 +110,7 @@ impl Replica {
             states.push((entry.key.clone(), state));
         }
         effects.push(Effect::Append(Append { position: self.position, op: op.clone(), states }));
-        self.repeats.note(received, self.position, &op);
+        self.idempotency.note(received, self.position, &op);
         let (totals, received) = (self.staged_totals, received.wall);
         self.pending.push_back(Staged { position: self.position, op, source, received, totals });
     }

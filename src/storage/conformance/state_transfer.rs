@@ -217,7 +217,7 @@ pub(super) fn a_state_that_is_not_installed_leaves_nothing<S: Subject>() {
     assert_eq!(values(&keys[0].1), ["own again"]);
 }
 
-pub(super) fn a_fill_needs_all_keys_in_order<S: Subject>() {
+pub(super) fn a_state_transfer_needs_all_keys_in_order<S: Subject>() {
     let (subject, mut peer) = (S::new(), Node::new(1));
     let (store, _) = subject.open();
     peer.write(&[("a", Some("1")), ("b", Some("1")), ("c", Some("1"))], false);

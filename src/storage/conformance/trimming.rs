@@ -19,7 +19,7 @@ pub(super) fn trim(store: &impl Storage, through: u64, held: u64) -> VersionVect
 }
 
 /// A store with some commits of two origins, and its expected content.
-struct Written<S: Subject> {
+struct StoreFixture<S: Subject> {
     subject: S,
     log: Log,
     ops: Vec<StoredOp>,
@@ -27,7 +27,7 @@ struct Written<S: Subject> {
     checkpoints: Vec<Checkpoint>,
 }
 
-impl<S: Subject> Written<S> {
+impl<S: Subject> StoreFixture<S> {
     fn new() -> Self {
         Self { subject: S::new(), log: Log::default(), ops: Vec::new(), checkpoints: vec![Checkpoint::default()] }
     }
@@ -77,7 +77,7 @@ impl<S: Subject> Written<S> {
 }
 
 pub(super) fn a_trimmed_log_has_the_rest<S: Subject>() {
-    let mut written = Written::<S>::new();
+    let mut written = StoreFixture::<S>::new();
     let (mut store, recovered) = written.subject.open();
     assert!(recovered.floor.is_empty() && store.trim(u64::MAX).unwrap().is_empty());
     assert_eq!(store.log_start(), 0);
@@ -103,7 +103,7 @@ pub(super) fn a_trimmed_log_has_the_rest<S: Subject>() {
 }
 
 pub(super) fn what_is_held_is_not_trimmed<S: Subject>() {
-    let mut written = Written::<S>::new();
+    let mut written = StoreFixture::<S>::new();
     let (store, _) = written.subject.open();
     written.write(&store, 3);
     let (hold, held) = (store.hold_log(), written.log.checkpoint.position);

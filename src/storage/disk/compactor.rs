@@ -17,16 +17,16 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo};
 use super::engine::engine_error;
 use super::read_versions::ReadVersions;
 use crate::storage::StorageError;
-use crate::storage::damage::DamageNotes;
+use crate::storage::damage::DamageTracker;
 
 /// Writers wait when so many write buffers are not flushed yet.
-const MAX_WAITING_BUFFERS: usize = 4;
+const MAX_SEALED_BUFFERS: usize = 4;
 
 /// Writers wait when level 0 has so many runs: a read may look into each, and into one table of each other level.
-const MAX_LOOSE_TABLES: usize = 20;
+const MAX_L0_RUNS: usize = 20;
 
 /// After a damaged table has ended compaction, commits fail when level 0 has so many runs.
-const MAX_UNMERGED_TABLES: usize = 200;
+const MAX_L0_RUNS_AFTER_DAMAGE: usize = 200;
 
 /// A deleted key leaves a tombstone, until all older tables are merged with it. A full compaction runs when there are
 /// at least so many tombstones, and one for so many records: so each deletion causes a bounded number of records to be
@@ -49,8 +49,8 @@ pub(super) struct Compactor {
 
 struct CompactorShared {
     tree: AnyTree,
-    instants: Arc<ReadVersions>,
-    notes: DamageNotes,
+    versions: Arc<ReadVersions>,
+    damage: DamageTracker,
     state: Mutex<CompactorState>,
     changed: Condvar,
 }
@@ -59,7 +59,7 @@ struct CompactorShared {
 struct CompactorState {
     stopping: bool,
     /// Whether there may be tables to compact.
-    unmerged: bool,
+    may_compact: bool,
     /// Whether a damaged table has ended compaction.
     is_stuck: bool,
     full_compactions: u64,
@@ -69,21 +69,21 @@ struct CompactorState {
     /// The sequence numbers and positions of the checkpoints in sealed write buffers.
     waiting: VecDeque<(SeqNo, u64)>,
     /// The position of the last checkpoint that was flushed.
-    in_tables: u64,
+    flushed_position: u64,
 }
 
 impl Compactor {
-    pub(super) fn start(tree: AnyTree, instants: Arc<ReadVersions>, notes: DamageNotes) -> io::Result<Self> {
-        let state = Mutex::new(CompactorState { unmerged: true, ..CompactorState::default() });
-        let shared = Arc::new(CompactorShared { tree, instants, notes, state, changed: Condvar::new() });
-        let mut upkeep = Self { shared: shared.clone(), threads: Vec::new() };
+    pub(super) fn start(tree: AnyTree, versions: Arc<ReadVersions>, damage: DamageTracker) -> io::Result<Self> {
+        let state = Mutex::new(CompactorState { may_compact: true, ..CompactorState::default() });
+        let shared = Arc::new(CompactorShared { tree, versions, damage, state, changed: Condvar::new() });
+        let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };
         for (name, work) in
-            [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::merge)]
+            [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::compact)]
         {
             let shared = shared.clone();
-            upkeep.threads.push(thread::Builder::new().name(name.to_owned()).spawn(move || work(&shared))?);
+            compactor.threads.push(thread::Builder::new().name(name.to_owned()).spawn(move || work(&shared))?);
         }
-        Ok(upkeep)
+        Ok(compactor)
     }
 
     /// Wakes the flush thread, after a write buffer was sealed.
@@ -95,7 +95,7 @@ impl Compactor {
 
     /// Notes that the tables have a checkpoint of that position.
     pub(super) fn has_checkpoint(&self, position: u64) {
-        self.shared.lock().in_tables = position;
+        self.shared.lock().flushed_position = position;
     }
 
     /// Notes that the next sealed write buffer will have a checkpoint of that position.
@@ -106,7 +106,7 @@ impl Compactor {
     /// The positions of the last flushed checkpoint and the last sealed one.
     pub(super) fn checkpoints(&self) -> (u64, u64) {
         let state = self.shared.lock();
-        (state.in_tables, state.waiting.back().map_or(state.in_tables, |(_, position)| *position))
+        (state.flushed_position, state.waiting.back().map_or(state.flushed_position, |(_, position)| *position))
     }
 
     /// Whether a full compaction is due, counting `buffered` tombstones that are not in a table yet.
@@ -119,15 +119,15 @@ impl Compactor {
     }
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be.
-    pub(super) fn wait_for_tables(&self) -> Result<(), StorageError> {
+    pub(super) fn wait_for_flush(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| tree.sealed_memtable_count() == 0 && state.waiting.is_empty())
     }
 
     /// Waits until there is room for a write. Fails if there never will be.
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
-            let has_room = state.is_stuck || tree.l0_run_count() < MAX_LOOSE_TABLES;
-            has_room && tree.sealed_memtable_count() < MAX_WAITING_BUFFERS
+            let has_room = state.is_stuck || tree.l0_run_count() < MAX_L0_RUNS;
+            has_room && tree.sealed_memtable_count() < MAX_SEALED_BUFFERS
         })
     }
 
@@ -136,14 +136,14 @@ impl Compactor {
         self.wait_until(|tree, _| tree.tombstone_count() == 0)
     }
 
-    fn wait_until(&self, is_so: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
+    fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
         let CompactorShared { tree, changed, .. } = &*self.shared;
         let mut state = self.shared.lock();
         loop {
             if let Some(failure) = &state.failure {
                 return Err(StorageError::Engine(failure.clone()));
             }
-            if is_so(tree, &state) {
+            if condition(tree, &state) {
                 return Ok(());
             }
             state = changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -168,16 +168,16 @@ impl CompactorShared {
         while self.wait(|_| self.tree.sealed_memtable_count() > 0) {
             let flushed = self.attempt("write a table", || {
                 let lock = self.tree.get_flush_lock();
-                self.tree.flush(&lock, self.instants.watermark())
+                self.tree.flush(&lock, self.versions.watermark())
             });
             if flushed {
                 let highest = self.tree.get_highest_persisted_seqno();
                 let mut state = self.lock();
                 while let Some((_, position)) = state.waiting.pop_front_if(|(seqno, _)| Some(*seqno) <= highest) {
-                    state.in_tables = position;
+                    state.flushed_position = position;
                 }
-                state.unmerged = true;
-                if state.is_stuck && self.tree.l0_run_count() >= MAX_UNMERGED_TABLES {
+                state.may_compact = true;
+                if state.is_stuck && self.tree.l0_run_count() >= MAX_L0_RUNS_AFTER_DAMAGE {
                     state.failure = Some("a table is damaged, and there are too many that can't be merged".to_owned());
                 }
                 self.changed.notify_all();
@@ -185,16 +185,16 @@ impl CompactorShared {
         }
     }
 
-    fn merge(&self) {
-        while self.wait(|state| state.unmerged && !state.is_stuck) {
-            self.lock().unmerged = false;
+    fn compact(&self) {
+        while self.wait(|state| state.may_compact && !state.is_stuck) {
+            self.lock().may_compact = false;
             let before = self.shape();
-            let merged = self.merge_with(|watermark| self.tree.compact(Arc::new(Leveled::default()), watermark));
+            let compacted = self.compact_with(|watermark| self.tree.compact(Arc::new(Leveled::default()), watermark));
             // The engine does not say whether it compacted anything.
-            if merged && self.shape() != before {
-                self.lock().unmerged = true;
-            } else if merged && self.needs_full_compaction(0) {
-                self.merge_with(|watermark| self.tree.major_compact(TABLE_BYTES, watermark));
+            if compacted && self.shape() != before {
+                self.lock().may_compact = true;
+            } else if compacted && self.needs_full_compaction(0) {
+                self.compact_with(|watermark| self.tree.major_compact(TABLE_BYTES, watermark));
                 let mut state = self.lock();
                 state.full_compactions += 1;
                 state.kept_tombstones = self.tree.tombstone_count();
@@ -204,12 +204,12 @@ impl CompactorShared {
     }
 
     /// Runs a compaction. Returns whether it went well; a damaged table only ends later compactions.
-    fn merge_with(&self, merge: impl FnOnce(SeqNo) -> lsm_tree::Result<()>) -> bool {
+    fn compact_with(&self, compact: impl FnOnce(SeqNo) -> lsm_tree::Result<()>) -> bool {
         self.attempt("merge tables", || {
-            let merged = merge(self.instants.watermark());
-            match self.notes.noted(merged.map_err(|error| engine_error("a table of the keys", error))) {
+            let compacted = compact(self.versions.watermark());
+            match self.damage.track_damage(compacted.map_err(|error| engine_error("a table of the keys", error))) {
                 Err(StorageError::Damaged { problem, .. }) => {
-                    self.stop_merging(&problem);
+                    self.stop_compaction(&problem);
                     Ok(())
                 }
                 other => other,
@@ -225,7 +225,7 @@ impl CompactorShared {
     }
 
     /// Ends compaction: another try would meet the same damage, and leave unfinished tables on the disk.
-    fn stop_merging(&self, problem: &str) {
+    fn stop_compaction(&self, problem: &str) {
         tracing::error!("a table is damaged ({problem}): no tables are merged any more");
         self.lock().is_stuck = true;
     }

@@ -18,7 +18,7 @@ impl ConflictChanges {
     pub(super) fn note(&mut self, entry: &Entry, after: &Siblings) {
         if after.len() > 1 {
             self.0.insert((*entry.key).into(), true);
-        } else if may_settle(entry, after) {
+        } else if may_end_conflict(entry, after) {
             self.0.insert((*entry.key).into(), false);
         }
     }
@@ -43,6 +43,6 @@ impl ConflictChanges {
 
 /// Whether a key that has at most one sibling may have had more: the op replaced several, or deleted one while another
 /// stays. (Some of those that it replaced may have been gone already.)
-fn may_settle(entry: &Entry, after: &Siblings) -> bool {
+fn may_end_conflict(entry: &Entry, after: &Siblings) -> bool {
     entry.replaces.len() > 1 || (entry.value.is_none() && !after.is_empty())
 }

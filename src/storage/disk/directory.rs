@@ -29,7 +29,7 @@ pub(super) const RESTORING: &str = "causeway-restoring";
 
 /// Names that an unused directory may have: from a start that was interrupted before it wrote the identity, or from
 /// file systems, at the root of a volume.
-const NOTHING: [&str; 3] = [LOCK, UNFINISHED_IDENTITY, "lost+found"];
+const IGNORED_NAMES: [&str; 3] = [LOCK, UNFINISHED_IDENTITY, "lost+found"];
 
 /// A directory that this process has locked.
 pub(super) struct LockedDirectory {
@@ -126,7 +126,7 @@ fn check_empty(path: &Path) -> Result<(), OpenError> {
     let path = path.to_owned();
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
     let has_others = |known: &[&str]| {
-        let is_known = |name: &&OsString| known.iter().chain(&NOTHING).any(|known| **name == **known);
+        let is_known = |name: &&OsString| known.iter().chain(&IGNORED_NAMES).any(|known| **name == **known);
         names.iter().any(|name| !is_known(&name))
     };
     if has(IDENTITY) {

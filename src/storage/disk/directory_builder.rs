@@ -17,7 +17,7 @@ pub struct DirectoryBuilder {
     path: PathBuf,
     identity: StoreIdentity,
     /// `None` once the store is closed.
-    filled: Option<(DiskStorage, Box<dyn StateBuilder>)>,
+    open_store: Option<(DiskStorage, Box<dyn StateBuilder>)>,
     keys: u64,
     _lock: File,
 }
@@ -31,14 +31,14 @@ impl DirectoryBuilder {
         let (store, _) = DiskStorage::open(&path.join(RESTORING), identity)?;
         let builder = store.begin_state(state, MergeBase::State).map_err(|error| directory::unusable(path, error))?;
         let (path, identity) = (path.to_owned(), identity.clone());
-        Ok(Self { path, identity, filled: Some((store, builder)), keys: 0, _lock: lock })
+        Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, _lock: lock })
     }
 
     /// Adds the next keys, in byte order.
     pub fn put(&mut self, keys: Vec<(Key, Siblings)>) -> Result<(), OpenError> {
         let Some((last, _)) = keys.last() else { return Ok(()) };
         let (last, count) = (last.clone(), keys.len() as u64);
-        let (_, builder) = self.filled.as_mut().expect("it is there until this is finished");
+        let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");
         builder.put(keys, Some(&last)).map_err(|error| directory::unusable(&self.path, error))?;
         self.keys += count;
         Ok(())
@@ -46,7 +46,7 @@ impl DirectoryBuilder {
 
     /// Completes the directory, after the last key. Once this returns, the directory survives a power cut.
     pub fn finish(mut self) -> Result<(), OpenError> {
-        let (store, mut builder) = self.filled.take().expect("it is taken only here");
+        let (store, mut builder) = self.open_store.take().expect("it is taken only here");
         let unusable = |error| directory::unusable(&self.path, error);
         builder.put(Vec::new(), None).map_err(unusable)?;
         let installed = store.install(builder).map_err(unusable)?;
@@ -79,7 +79,7 @@ impl DirectoryBuilder {
 impl Drop for DirectoryBuilder {
     fn drop(&mut self) {
         // Closes the store first.
-        self.filled = None;
+        self.open_store = None;
         let is_done = self.path.join(IDENTITY).exists();
         let removed = if is_done { directory::remove_restored(&self.path) } else { remove_unfinished(&self.path) };
         if let Err(error) = removed {

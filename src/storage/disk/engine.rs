@@ -29,21 +29,21 @@ use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::replica::{Checkpoint, Siblings};
 use crate::storage::StorageError;
-use crate::storage::damage::DamageNotes;
+use crate::storage::damage::DamageTracker;
 
 const MAX_OPEN_FILES: usize = 256;
 
 pub(super) struct Engine {
     // Dropped first: that ends the threads that use the tree.
-    upkeep: Compactor,
+    compactor: Compactor,
     tree: AnyTree,
     /// The sequence number of the next write. Compactions take numbers from it, too.
     seqno: SequenceNumberCounter,
-    instants: Arc<ReadVersions>,
+    versions: Arc<ReadVersions>,
     write_buffer_bytes: u64,
     /// The number of tombstones in the write buffer.
     tombstones: AtomicU64,
-    notes: DamageNotes,
+    damage: DamageTracker,
     /// Locks the directory for as long as the engine lives. Snapshots can keep it longer than the store.
     _lock: Arc<File>,
 }
@@ -64,7 +64,7 @@ impl Engine {
         path: &Path,
         lock: Arc<File>,
         options: DiskOptions,
-        notes: DamageNotes,
+        damage: DamageTracker,
     ) -> Result<Self, StorageError> {
         tables::check(path)?;
         // Read versions begin above 0, which does not stand for any state.
@@ -72,20 +72,20 @@ impl Engine {
         let tree =
             config(path, &seqno, options).open().map_err(|error| engine_error(&path.display().to_string(), error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
-        let instants = Arc::new(ReadVersions::new(seqno.clone()));
-        let upkeep = Compactor::start(tree.clone(), instants.clone(), notes.clone())
+        let versions = Arc::new(ReadVersions::new(seqno.clone()));
+        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let (write_buffer_bytes, tombstones) = (options.write_buffer_bytes, AtomicU64::new(0));
-        Ok(Self { upkeep, tree, seqno, instants, write_buffer_bytes, tombstones, notes, _lock: lock })
+        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, tombstones, damage, _lock: lock })
     }
 
     /// The read version after the last write. Call only between writes.
     pub(super) fn now(&self) -> ReadVersion {
-        self.instants.now()
+        self.versions.now()
     }
 
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
-        self.upkeep.wait_for_room()
+        self.compactor.wait_for_room()
     }
 
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
@@ -114,38 +114,38 @@ impl Engine {
     }
 
     /// Seals the write buffer, to be flushed to a table. The checkpoint must be durable in the log already.
-    pub(super) fn set_aside(&self, checkpoint: &Checkpoint) {
+    pub(super) fn seal(&self, checkpoint: &Checkpoint) {
         let seqno = self.seqno.next();
-        self.upkeep.expect_checkpoint(seqno, checkpoint.position);
+        self.compactor.expect_checkpoint(seqno, checkpoint.position);
         self.tree.insert(record::CHECKPOINT, format::checkpoint::encode(checkpoint), seqno);
-        self.set_part_aside();
+        self.seal_without_checkpoint();
     }
 
-    /// Like [`set_aside`](Self::set_aside), but without a checkpoint: for a state that is not complete yet.
-    pub(super) fn set_part_aside(&self) {
+    /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.
+    pub(super) fn seal_without_checkpoint(&self) {
         self.tree.rotate_memtable();
         self.tombstones.store(0, Ordering::Relaxed);
-        self.upkeep.flush();
+        self.compactor.flush();
     }
 
     /// Whether the write buffer should be flushed, so that a full compaction drops its tombstones.
     pub(super) fn has_many_tombstones(&self) -> bool {
         let tombstones = self.tombstones.load(Ordering::Relaxed);
-        tombstones > 0 && self.upkeep.needs_full_compaction(tombstones)
+        tombstones > 0 && self.compactor.needs_full_compaction(tombstones)
     }
 
     pub(super) fn full_compactions(&self) -> u64 {
-        self.upkeep.full_compactions()
+        self.compactor.full_compactions()
     }
 
     /// Notes that the tables hold the state as of that position.
     pub(super) fn has_checkpoint(&self, position: u64) {
-        self.upkeep.has_checkpoint(position);
+        self.compactor.has_checkpoint(position);
     }
 
     /// The positions of the last flushed checkpoint and the last sealed one.
     pub(super) fn checkpoints(&self) -> (u64, u64) {
-        self.upkeep.checkpoints()
+        self.compactor.checkpoints()
     }
 
     pub(super) fn tree(&self) -> &AnyTree {
@@ -156,14 +156,14 @@ impl Engine {
     #[cfg(test)]
     pub(super) fn plant(&self, key: &[u8], value: Vec<u8>) {
         self.tree.insert(key, value, self.seqno.next());
-        self.set_part_aside();
-        self.wait_for_tables().expect("upkeep goes well");
+        self.seal_without_checkpoint();
+        self.wait_for_flush().expect("upkeep goes well");
     }
 
     /// Waits until the tables have no tombstones.
     #[cfg(test)]
     pub(super) fn wait_for_full_compaction(&self) -> Result<(), StorageError> {
-        self.upkeep.wait_for_full_compaction()
+        self.compactor.wait_for_full_compaction()
     }
 
     /// The memory that write buffers take, including flushed ones that somebody may still read.
@@ -173,54 +173,54 @@ impl Engine {
     }
 
     /// Waits until all sealed write buffers are flushed.
-    pub(super) fn wait_for_tables(&self) -> Result<(), StorageError> {
-        self.upkeep.wait_for_tables()
+    pub(super) fn wait_for_flush(&self) -> Result<(), StorageError> {
+        self.compactor.wait_for_flush()
     }
 
-    pub(super) fn get(&self, instant: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
-        self.get_before(key, instant.seqno)
+    pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
+        self.get_before(key, version.seqno)
     }
 
     /// The value before the write with that number.
     pub(super) fn get_before(&self, key: &[u8], seqno: SeqNo) -> Result<Option<UserValue>, StorageError> {
-        self.noted(self.tree.get(key, seqno).map_err(of_tables))
+        self.track_damage(self.tree.get(key, seqno).map_err(table_error))
     }
 
-    pub(super) fn siblings(&self, instant: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+    pub(super) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(Siblings::default());
         }
-        match self.get(instant, key.as_bytes())? {
-            Some(bytes) => self.noted(self.decode(instant, key, &bytes)),
+        match self.get(version, key.as_bytes())? {
+            Some(bytes) => self.track_damage(self.decode(version, key, &bytes)),
             None => Ok(Siblings::default()),
         }
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.
-    pub(super) fn noted<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
-        self.notes.noted(outcome)
+    pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
+        self.damage.track_damage(outcome)
     }
 
     /// Whether some of the keys are known to be damaged.
     pub(super) fn is_damaged(&self) -> bool {
-        self.notes.is_damaged()
+        self.damage.is_damaged()
     }
 
     /// The records of a range of keys, in order.
     pub(super) fn range(
         &self,
-        instant: &ReadVersion,
+        version: &ReadVersion,
         range: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let records = self.tree.range::<&[u8], _>(range, instant.seqno, None);
-        let notes = self.notes.clone();
-        records.map(move |record| notes.noted(record.into_inner().map_err(of_tables)))
+        let records = self.tree.range::<&[u8], _>(range, version.seqno, None);
+        let damage = self.damage.clone();
+        records.map(move |record| damage.track_damage(record.into_inner().map_err(table_error)))
     }
 
     /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
     /// store.
-    pub(super) fn checkpoint(&self, instant: &ReadVersion) -> Result<Checkpoint, StorageError> {
-        let Some(bytes) = self.get(instant, record::CHECKPOINT)? else {
+    pub(super) fn checkpoint(&self, version: &ReadVersion) -> Result<Checkpoint, StorageError> {
+        let Some(bytes) = self.get(version, record::CHECKPOINT)? else {
             return if self.tree.table_count() == 0 {
                 Ok(Checkpoint::default())
             } else {
@@ -231,9 +231,9 @@ impl Engine {
     }
 
     /// The parents of all incarnations.
-    pub(super) fn ancestry(&self, instant: &ReadVersion) -> Result<Ancestry, StorageError> {
+    pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
-        for record in self.range(instant, (Bound::Included(record::ANCESTRY), Bound::Unbounded)) {
+        for record in self.range(version, (Bound::Included(record::ANCESTRY), Bound::Unbounded)) {
             let (key, value) = record?;
             if !key.starts_with(record::ANCESTRY) {
                 break;
@@ -266,7 +266,7 @@ fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> C
         ]))
 }
 
-fn of_tables(error: lsm_tree::Error) -> StorageError {
+fn table_error(error: lsm_tree::Error) -> StorageError {
     engine_error("a table of the keys", error)
 }
 

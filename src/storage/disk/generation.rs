@@ -16,7 +16,7 @@ use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;
 use super::only_dots::OnlyDotCache;
-use crate::storage::damage::{DamageCount, DamageNotes};
+use crate::storage::damage::{DamageCount, DamageTracker};
 use crate::storage::{StorageError, files};
 
 /// The directory of the first generation.
@@ -45,7 +45,7 @@ pub(super) struct KeyStore {
 pub(super) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
 
 /// The directory of all generations, and what each needs.
-pub(super) struct GenerationHome {
+pub(super) struct Generations {
     pub(super) store: PathBuf,
     pub(super) lock: Arc<File>,
     pub(super) options: DiskOptions,
@@ -53,7 +53,7 @@ pub(super) struct GenerationHome {
     pub(super) found: DamageCount,
 }
 
-impl GenerationHome {
+impl Generations {
     /// Opens the generation that the log names. Creates it if it is the first and does not exist.
     pub(super) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
@@ -73,7 +73,8 @@ impl GenerationHome {
     }
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
-        let engine = Some(Engine::open(&path, self.lock.clone(), self.options, DamageNotes::new(self.found.clone()))?);
+        let engine =
+            Some(Engine::open(&path, self.lock.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), removals: self.removals.clone() })
     }
 
@@ -118,7 +119,7 @@ impl Drop for Generation {
 
 impl KeyStore {
     pub(super) fn new(generation: Generation, options: DiskOptions) -> Self {
-        let (hot, only_dots) = (HotKeyCache::new(options.hot_bytes), OnlyDotCache::new(options.outline_bytes));
+        let (hot, only_dots) = (HotKeyCache::new(options.hot_bytes), OnlyDotCache::new(options.dot_cache_bytes));
         Self { generation, hot, only_dots, empty_ranges: EmptyRanges::default() }
     }
 

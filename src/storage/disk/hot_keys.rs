@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_replaces_and_an_older_instant_does_not_see_it() {
+    fn an_older_read_version_does_not_see_a_commit() {
         let hot = HotKeyCache::new(1 << 20);
         hot.keep("k", 3, &written_at(2));
         hot.replace("k", 4, &written_at(4));

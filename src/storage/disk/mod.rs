@@ -45,10 +45,10 @@ use arc_swap::ArcSwap;
 
 use self::conflicts::ConflictChanges;
 use self::engine::{CommitChanges, Engine};
-use self::generation::{FileRemover, GenerationHome, KeyStore};
+use self::generation::{FileRemover, Generations, KeyStore};
 use self::snapshot::DiskSnapshot;
 use self::state_transfer::{DiskStateBuilder, SharedParts};
-use super::damage::{Damage, DamageCount, DamageNotes};
+use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files;
 use super::oplog::{self, Appender, OpLog};
 use super::{
@@ -72,7 +72,7 @@ pub struct DiskOptions {
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
     /// Cache for sibling dots: all that a write must know about the value that it replaces.
-    pub outline_bytes: u64,
+    pub dot_cache_bytes: u64,
     /// Buffer for changes that are not in a table yet. Sustained writes take up to five times as much.
     pub write_buffer_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
@@ -88,7 +88,7 @@ impl DiskOptions {
         Self {
             cache_bytes: 2 * eighth,
             hot_bytes: 3 * eighth,
-            outline_bytes: 3 * eighth,
+            dot_cache_bytes: 3 * eighth,
             write_buffer_bytes: 32 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
@@ -112,9 +112,9 @@ impl Default for DiskOptions {
 /// One node's data on disk. Can be open only once at a time, in one process.
 pub struct DiskStorage {
     log_id: LogId,
-    sources: SharedParts,
+    shared: SharedParts,
     commits: Mutex<CommitState>,
-    home: GenerationHome,
+    generations: Generations,
     path: PathBuf,
 }
 
@@ -153,13 +153,13 @@ impl DiskStorage {
             tracing::info!("there was no data yet: this node begins with an empty store");
         }
         let (removals, found) = (Arc::new(FileRemover::default()), DamageCount::default());
-        let home = GenerationHome { store: store.clone(), lock, options, removals, found };
+        let generations = Generations { store: store.clone(), lock, options, removals, found };
         let open = || {
             let (appender, log) =
-                oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, home.found.clone())?;
-            let keys = KeyStore::new(home.open(log.last_base().generation)?, options);
+                oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
+            let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
             let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.upgrade(path, identity))?;
-            home.remove_others(keys.generation.number).map_err(StorageError::Log)?;
+            generations.remove_others(keys.generation.number).map_err(StorageError::Log)?;
             Ok((appender, log, Arc::new(keys), recovered))
         };
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
@@ -167,10 +167,10 @@ impl DiskStorage {
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
-        let sources = SharedParts { log, holds: LogHolds::default(), published, newest };
+        let shared = SharedParts { log, holds: LogHolds::default(), published, newest };
         let commits = Mutex::new(CommitState { appender, keys, checkpoint, ancestry, floor, failed: false });
         let path = path.to_owned();
-        Ok((Self { log_id, sources, commits, home, path }, recovered))
+        Ok((Self { log_id, shared, commits, generations, path }, recovered))
     }
 
     /// Locks out commits. Fails if an earlier commit failed.
@@ -181,7 +181,7 @@ impl DiskStorage {
 
     fn publish(&self, commits: &CommitState) {
         let snapshot = DiskSnapshot::take(commits.keys.clone(), &commits.checkpoint);
-        self.sources.published.store(Arc::new(snapshot));
+        self.shared.published.store(Arc::new(snapshot));
     }
 }
 
@@ -192,7 +192,7 @@ impl CommitState {
         let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
         // Readers don't see the changes before the next snapshot is published.
         if change(keys, appends, checkpoint) {
-            keys.engine().set_aside(checkpoint);
+            keys.engine().seal(checkpoint);
         }
         appends.iter().for_each(|append| ancestry.insert(append.op.dot.origin, &append.op.parents));
         *before = checkpoint.clone();
@@ -200,10 +200,10 @@ impl CommitState {
     }
 
     /// Continues the log after `position` in a new file. If that fails and the file may exist, no commit may follow.
-    fn go_on(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
+    fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
         self.failed = true;
-        let outcome = self.appender.go_on(position, base);
-        self.failed = outcome.is_err() && self.appender.may_have_gone_on(position);
+        let outcome = self.appender.rotate(position, base);
+        self.failed = outcome.is_err() && self.appender.may_have_rotated(position);
         outcome
     }
 
@@ -227,7 +227,7 @@ impl CommitState {
         let (ancestry, floor) = (installed.ancestry.clone(), installed.floor.clone());
         // From here on, a restart may find the new state.
         keys.generation.stays(true);
-        if let Err(error) = self.go_on(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
+        if let Err(error) = self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
             keys.generation.stays(self.failed);
             return Err(error);
         }
@@ -246,7 +246,7 @@ fn base(keys: &KeyStore, checkpoint: &Checkpoint, floor: &VersionVector) -> Base
 impl Drop for DiskStorage {
     fn drop(&mut self) {
         // When the directory is opened again, no thread of this store may be at work in it.
-        self.home.removals.wait();
+        self.generations.removals.wait();
     }
 }
 
@@ -281,7 +281,7 @@ fn create(path: &Path, lock: &Arc<File>, options: DiskOptions) -> Result<(), Sto
         oplog::create(&unfinished.join(LOG))
     };
     create().map_err(StorageError::Log)?;
-    drop(Engine::open(&unfinished.join(generation::KEYS), lock.clone(), options, DamageNotes::default())?);
+    drop(Engine::open(&unfinished.join(generation::KEYS), lock.clone(), options, DamageTracker::default())?);
     let name = || {
         files::sync_all(&unfinished)?;
         fs::rename(&unfinished, path.join(STORE))?;
@@ -303,79 +303,79 @@ impl Storage for DiskStorage {
     }
 
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
-        Ok(self.sources.published.load_full())
+        Ok(self.shared.published.load_full())
     }
 
     fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.sources.log.ops(ranges, limit)
+        self.shared.log.ops(ranges, limit)
     }
 
     fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.sources.log.ops_after(position, limit)
+        self.shared.log.ops_after(position, limit)
     }
 
     fn log_start(&self) -> u64 {
-        self.sources.log.start()
+        self.shared.log.start()
     }
 
     fn log_runs(&self) -> Vec<LogRun> {
-        self.sources.log.runs()
+        self.shared.log.runs()
     }
 
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
         if keys.engine().has_many_tombstones() {
-            keys.engine().set_aside(checkpoint);
+            keys.engine().seal(checkpoint);
         }
         // The present snapshot still reads the tables from before the last full compaction.
         self.publish(&commits);
-        let through = self.sources.holds.lowest().map_or(through, |held| held.min(through));
-        let ends = self.sources.log.runs().into_iter().map(|run| run.last).take_while(|last| *last <= through);
+        let through = self.shared.holds.lowest().map_or(through, |held| held.min(through));
+        let ends = self.shared.log.runs().into_iter().map(|run| run.last).take_while(|last| *last <= through);
         let Some(wanted) = ends.last() else { return Ok(floor.clone()) };
         // A restart replays the ops that are not in tables yet, so the log must keep them.
-        let (in_tables, on_the_way) = keys.engine().checkpoints();
-        if wanted > on_the_way {
-            keys.engine().set_aside(checkpoint);
+        let (flushed_position, sealed_position) = keys.engine().checkpoints();
+        if wanted > sealed_position {
+            keys.engine().seal(checkpoint);
         }
-        commits.drop_log(&self.sources.log, wanted.min(in_tables))
+        commits.drop_log(&self.shared.log, wanted.min(flushed_position))
     }
 
     fn has_many_tombstones(&self) -> bool {
-        self.sources.published.load().has_many_tombstones()
+        self.shared.published.load().has_many_tombstones()
     }
 
     fn give_up_log(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
-        let Some((through, with_last)) = self.sources.log.damaged_through() else { return Ok(commits.floor.clone()) };
+        let Some((through, with_last)) = self.shared.log.damaged_through() else { return Ok(commits.floor.clone()) };
         if with_last {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
             let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
-            commits.go_on(position, base)?;
+            commits.rotate(position, base)?;
         }
         let CommitState { keys, checkpoint, .. } = &*commits;
         if keys.engine().checkpoints().1 < through {
-            keys.engine().set_aside(checkpoint);
+            keys.engine().seal(checkpoint);
         }
         if keys.engine().checkpoints().0 < through {
-            keys.engine().wait_for_tables()?;
+            keys.engine().wait_for_flush()?;
         }
-        commits.drop_log(&self.sources.log, through)
+        commits.drop_log(&self.shared.log, through)
     }
 
     fn damage(&self) -> Damage {
-        let keys = self.sources.published.load().is_damaged();
-        Damage { keys, log: self.sources.log.damaged_through().is_some(), found: self.home.found.get() }
+        let keys = self.shared.published.load().is_damaged();
+        Damage { keys, log: self.shared.log.damaged_through().is_some(), found: self.generations.found.get() }
     }
 
     fn hold_log(&self) -> LogHold {
-        self.sources.holds.hold(|| self.sources.published.load().position())
+        self.shared.holds.hold(|| self.shared.published.load().position())
     }
 
     fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
         // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
-        Ok(Box::new(DiskStateBuilder::begin(self.sources.clone(), &self.home, peer, basis, commits)?))
+        Ok(Box::new(DiskStateBuilder::begin(self.shared.clone(), &self.generations, peer, basis, commits)?))
     }
 
     fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError> {
@@ -383,8 +383,8 @@ impl Storage for DiskStorage {
             return Err(StorageError::Engine("a state of another store can't be installed".to_owned()));
         };
         let mut commits = self.lock_commits()?;
-        builder.check(&self.sources)?;
-        let installed = commits.install(*builder, self.home.options)?;
+        builder.check(&self.shared)?;
+        let installed = commits.install(*builder, self.generations.options)?;
         self.publish(&commits);
         Ok(installed)
     }
@@ -394,11 +394,11 @@ impl Storage for DiskStorage {
     }
 
     fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
-        self.sources.log.op_bytes(ranges)
+        self.shared.log.op_bytes(ranges)
     }
 
     fn log_size(&self) -> Result<LogSize, StorageError> {
-        Ok(self.sources.log.size())
+        Ok(self.shared.log.size())
     }
 
     fn disk_bytes(&self) -> Result<u64, StorageError> {
@@ -412,10 +412,10 @@ impl Storage for DiskStorage {
 
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        Ok(self.sources.published.load().siblings_in_line(key)?)
+        Ok(self.shared.published.load().siblings_in_line(key)?)
     }
 
     fn sibling_dots(&self, key: &str) -> Result<Vec<Dot>, Unreadable> {
-        Ok(self.sources.published.load().sibling_dots(key)?)
+        Ok(self.shared.published.load().sibling_dots(key)?)
     }
 }

@@ -78,18 +78,18 @@ impl Engine {
     }
 
     /// Decodes a key's record and loads its out-of-line values.
-    pub(super) fn decode(&self, instant: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
+    pub(super) fn decode(&self, version: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
         let siblings = decode(key, record)?;
-        if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, instant.seqno) }
+        if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, version.seqno) }
     }
 
     /// The siblings of a key, without their out-of-line values.
-    pub(super) fn siblings_in_line(&self, instant: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+    pub(super) fn siblings_in_line(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(Siblings::default());
         }
-        match self.get(instant, key.as_bytes())? {
-            Some(record) => self.noted(decode(key, &record)),
+        match self.get(version, key.as_bytes())? {
+            Some(record) => self.track_damage(decode(key, &record)),
             None => Ok(Siblings::default()),
         }
     }

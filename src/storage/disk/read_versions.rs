@@ -17,7 +17,7 @@ pub(super) struct ReadVersions {
 #[derive(Debug)]
 pub(super) struct ReadVersion {
     pub(super) seqno: SeqNo,
-    instants: Arc<ReadVersions>,
+    versions: Arc<ReadVersions>,
 }
 
 impl ReadVersions {
@@ -31,7 +31,7 @@ impl ReadVersions {
         // Read under the lock, so that the watermark can't pass it before it is held.
         let seqno = self.next.get();
         *held.entry(seqno).or_default() += 1;
-        ReadVersion { seqno, instants: self.clone() }
+        ReadVersion { seqno, versions: self.clone() }
     }
 
     /// The engine can drop what was replaced before this number: all read versions, also future ones, are later. The
@@ -49,14 +49,14 @@ impl ReadVersions {
 
 impl Clone for ReadVersion {
     fn clone(&self) -> Self {
-        *self.instants.held().entry(self.seqno).or_default() += 1;
-        Self { seqno: self.seqno, instants: self.instants.clone() }
+        *self.versions.held().entry(self.seqno).or_default() += 1;
+        Self { seqno: self.seqno, versions: self.versions.clone() }
     }
 }
 
 impl Drop for ReadVersion {
     fn drop(&mut self) {
-        let mut held = self.instants.held();
+        let mut held = self.versions.held();
         if let Some(holders) = held.get_mut(&self.seqno) {
             *holders -= 1;
             if *holders == 0 {
@@ -71,18 +71,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_watermark_stays_below_the_oldest_instant_that_is_held() {
+    fn the_watermark_stays_below_the_oldest_read_version() {
         let next = SequenceNumberCounter::new(5);
-        let instants = Arc::new(ReadVersions::new(next.clone()));
-        let (first, second) = (instants.now(), instants.now());
+        let versions = Arc::new(ReadVersions::new(next.clone()));
+        let (first, second) = (versions.now(), versions.now());
         next.set(9);
-        let third = instants.now();
+        let third = versions.now();
         next.set(12);
         drop(first);
-        assert_eq!(instants.watermark(), 4);
+        assert_eq!(versions.watermark(), 4);
         drop(second);
-        assert_eq!(instants.watermark(), 8);
+        assert_eq!(versions.watermark(), 8);
         drop(third);
-        assert_eq!(instants.watermark(), 11, "whoever begins to read now sees all that was written");
+        assert_eq!(versions.watermark(), 11, "whoever begins to read now sees all that was written");
     }
 }

@@ -19,7 +19,7 @@ use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 const RECENT_BYTES: u64 = 64 << 20;
 
 /// Ops that are replayed in one write.
-const MAX_OPS_A_WRITE: usize = 1_024;
+const MAX_OPS_PER_WRITE: usize = 1_024;
 
 /// Brings the engine up to the end of the log. Calls `before_files` before anything goes to disk.
 pub(super) fn recover(
@@ -89,7 +89,7 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
         }
         let checkpoint = &mut self.recovered.checkpoint;
         (checkpoint.position, checkpoint.hlc, checkpoint.totals) = (commit.position, commit.hlc, commit.totals);
-        if self.redo.ops() >= MAX_OPS_A_WRITE { self.write() } else { Ok(()) }
+        if self.redo.ops() >= MAX_OPS_PER_WRITE { self.write() } else { Ok(()) }
     }
 }
 
@@ -97,7 +97,7 @@ impl<F: Fn() -> io::Result<()>> Recovery<'_, F> {
     fn write(&mut self) -> Result<(), StorageError> {
         if self.redo.write()? {
             (self.before_files)().map_err(StorageError::Log)?;
-            self.engine.set_aside(&self.recovered.checkpoint);
+            self.engine.seal(&self.recovered.checkpoint);
         }
         Ok(())
     }

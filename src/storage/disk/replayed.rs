@@ -13,7 +13,7 @@ use crate::storage::StorageError;
 pub(super) struct ReplayedChanges<'a> {
     engine: &'a Engine,
     /// As of the last write.
-    instant: ReadVersion,
+    version: ReadVersion,
     states: BTreeMap<Key, Siblings>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     conflicts: ConflictChanges,
@@ -23,7 +23,7 @@ pub(super) struct ReplayedChanges<'a> {
 impl<'a> ReplayedChanges<'a> {
     pub(super) fn new(engine: &'a Engine) -> Self {
         let (states, records, conflicts) = (BTreeMap::new(), Vec::new(), ConflictChanges::default());
-        Self { engine, instant: engine.now(), states, records, conflicts, ops: 0 }
+        Self { engine, version: engine.now(), states, records, conflicts, ops: 0 }
     }
 
     /// The number of ops that are not written yet.
@@ -36,7 +36,7 @@ impl<'a> ReplayedChanges<'a> {
         for entry in &op.entries {
             let mut siblings = match self.states.remove(&entry.key) {
                 Some(siblings) => siblings,
-                None => self.engine.siblings_in_line(&self.instant, &entry.key)?,
+                None => self.engine.siblings_in_line(&self.version, &entry.key)?,
             };
             apply(entry, &mut siblings);
             self.conflicts.note(entry, &siblings);
@@ -56,7 +56,7 @@ impl<'a> ReplayedChanges<'a> {
         let states = states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         let (conflicts, records) = (std::mem::take(&mut self.conflicts), std::mem::take(&mut self.records));
         let is_full = self.engine.write(CommitChanges { states, conflicts, records });
-        (self.instant, self.ops) = (self.engine.now(), 0);
+        (self.version, self.ops) = (self.engine.now(), 0);
         Ok(is_full)
     }
 }

@@ -16,7 +16,7 @@ use crate::replica::{Checkpoint, Key, Siblings};
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
 
 pub(super) struct DiskSnapshot {
-    instant: ReadVersion,
+    version: ReadVersion,
     position: u64,
     vector: VersionVector,
     /// The number of full compactions before the snapshot.
@@ -28,8 +28,8 @@ impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
-        let (full_compactions, instant) = (keys.engine().full_compactions(), keys.engine().now());
-        Self { instant, position: *position, vector: vector.clone(), full_compactions, keys }
+        let (full_compactions, version) = (keys.engine().full_compactions(), keys.engine().now());
+        Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
     }
 
     /// The dots of a key's siblings.
@@ -49,10 +49,10 @@ impl DiskSnapshot {
         &self,
         after: Option<&str>,
     ) -> impl Iterator<Item = Result<(Key, Siblings), StorageError>> + use<> {
-        let (keys, instant) = (self.keys.clone(), self.instant.clone());
+        let (keys, version) = (self.keys.clone(), self.version.clone());
         self.records(&[], "", after).map(move |record| {
             let (key, value) = record?;
-            let (key, siblings) = decode(&keys, &instant, &key, &value)?;
+            let (key, siblings) = decode(&keys, &version, &key, &value)?;
             Ok((key.into(), siblings))
         })
     }
@@ -77,15 +77,15 @@ impl DiskSnapshot {
     pub(super) fn siblings_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
-            None => self.keys.engine().siblings_in_line(&self.instant, key),
+            None => self.keys.engine().siblings_in_line(&self.version, key),
         }
     }
 
     /// The siblings of a key, without caching them.
-    pub(super) fn siblings_once(&self, key: &str) -> Result<Siblings, StorageError> {
+    pub(super) fn siblings_uncached(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
-            None => self.keys.engine().siblings(&self.instant, key),
+            None => self.keys.engine().siblings(&self.version, key),
         }
     }
 }
@@ -98,9 +98,9 @@ impl DiskSnapshot {
         prefix: &str,
         after: Option<&str>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { first, is_behind, end }: RecordRange| {
-            let first = if is_behind { Bound::Excluded(&*first) } else { Bound::Included(&*first) };
-            self.keys.engine().range(&self.instant, (first, Bound::Excluded(&*end)))
+        let range = |RecordRange { first, excludes_first, end }: RecordRange| {
+            let first = if excludes_first { Bound::Excluded(&*first) } else { Bound::Included(&*first) };
+            self.keys.engine().range(&self.version, (first, Bound::Excluded(&*end)))
         };
         RecordRange::of(kind, prefix, after).map(range).into_iter().flatten()
     }
@@ -111,13 +111,13 @@ impl DiskSnapshot {
         prefix: &str,
         after: Option<&str>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { mut first, is_behind, end }: RecordRange| {
-            if is_behind {
+        let range = |RecordRange { mut first, excludes_first, end }: RecordRange| {
+            if excludes_first {
                 first.push(0);
             }
             let scan = self.keys.empty_ranges.begin_scan(&mut first, self.position);
             let is_any = first < end;
-            let range = || self.keys.engine().range(&self.instant, (Bound::Included(&*first), Bound::Excluded(&*end)));
+            let range = || self.keys.engine().range(&self.version, (Bound::Included(&*first), Bound::Excluded(&*end)));
             let mut records = is_any.then(range).into_iter().flatten();
             let next = records.next();
             match &next {
@@ -134,7 +134,7 @@ impl DiskSnapshot {
 struct RecordRange {
     first: Vec<u8>,
     /// Whether `first` is excluded.
-    is_behind: bool,
+    excludes_first: bool,
     /// The first key after the range.
     end: Vec<u8>,
 }
@@ -144,7 +144,7 @@ impl RecordRange {
     fn of(kind: &[u8], prefix: &str, after: Option<&str>) -> Option<Self> {
         // The engine panics if a key is too long. No stored key is, so a shortened bound has the same keys after it.
         let cut = |key: &str| [kind, &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
-        let (first, is_behind) = match after {
+        let (first, excludes_first) = match after {
             Some(after) if after >= prefix => (cut(after), true),
             _ => (cut(prefix), false),
         };
@@ -155,7 +155,7 @@ impl RecordRange {
             None => end.extend(record::CONFLICTS),
         }
         // The engine also panics when a range ends before it begins.
-        (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(Self { first, is_behind, end })
+        (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(Self { first, excludes_first, end })
     }
 }
 
@@ -168,7 +168,7 @@ impl Snapshot for DiskSnapshot {
         if let Some(siblings) = self.keys.hot.get(key, self.position) {
             return Ok(siblings);
         }
-        let siblings = self.keys.engine().siblings(&self.instant, key)?;
+        let siblings = self.keys.engine().siblings(&self.version, key)?;
         self.keys.hot.keep(key, self.position, &siblings);
         Ok(siblings)
     }
@@ -177,7 +177,7 @@ impl Snapshot for DiskSnapshot {
         let mut keys = Vec::new();
         for record in self.listed(prefix, after).take(limit) {
             let (key, value) = record?;
-            let (key, siblings) = decode(&self.keys, &self.instant, &key, &value)?;
+            let (key, siblings) = decode(&self.keys, &self.version, &key, &value)?;
             keys.push((key.to_owned(), siblings));
         }
         Ok(keys)
@@ -188,7 +188,7 @@ impl Snapshot for DiskSnapshot {
         let mut room = limit.room();
         for record in self.records(&[], "", after) {
             let (key, value) = record?;
-            let (key, siblings) = decode(&self.keys, &self.instant, &key, &value)?;
+            let (key, siblings) = decode(&self.keys, &self.version, &key, &value)?;
             let whole = match format::siblings::is_whole(&value) {
                 true => Bytes::copy_from_slice(&value),
                 false => format::siblings::encode(&siblings).into(),
@@ -211,8 +211,8 @@ impl Snapshot for DiskSnapshot {
         let mut keys = Vec::new();
         for record in self.records(record::CONFLICTS, prefix, after).take(limit) {
             let (key, _) = record?;
-            let key = self.keys.engine().noted(text(&key[record::CONFLICTS.len()..]))?.to_owned();
-            let siblings = self.siblings_once(&key)?;
+            let key = self.keys.engine().track_damage(text(&key[record::CONFLICTS.len()..]))?.to_owned();
+            let siblings = self.siblings_uncached(&key)?;
             keys.push((key, siblings));
         }
         Ok(keys)
@@ -222,12 +222,12 @@ impl Snapshot for DiskSnapshot {
 /// Decodes the record of a key.
 fn decode<'k>(
     keys: &KeyStore,
-    instant: &ReadVersion,
+    version: &ReadVersion,
     key: &'k [u8],
     value: &[u8],
 ) -> Result<(&'k str, Siblings), StorageError> {
     let engine = keys.engine();
-    engine.noted(text(key).and_then(|key| Ok((key, engine.decode(instant, key, value)?))))
+    engine.track_damage(text(key).and_then(|key| Ok((key, engine.decode(version, key, value)?))))
 }
 
 fn text(key: &[u8]) -> Result<&str, StorageError> {

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use super::CommitState;
 use super::conflicts::ConflictChanges;
 use super::engine::{CommitChanges, Engine};
-use super::generation::{Generation, GenerationHome};
+use super::generation::{Generation, Generations};
 use super::record;
 use super::replayed::ReplayedChanges;
 use super::snapshot::DiskSnapshot;
@@ -23,7 +23,7 @@ use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, LogHold, LogHolds, MergeBase, PeerState, StateBuilder, StorageError, StoredOp};
 
 /// Keys that are written to the engine at once.
-const MAX_KEYS_A_WRITE: usize = 1_024;
+const MAX_KEYS_PER_WRITE: usize = 1_024;
 
 /// Ops of the log that are read at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
@@ -35,7 +35,7 @@ pub(super) struct DiskStateBuilder {
     own: Option<Arc<DiskSnapshot>>,
     /// Keeps the ops in the log that are not replayed yet.
     hold: LogHold,
-    sources: SharedParts,
+    shared: SharedParts,
 }
 
 /// The parts of a store that its state builders use, too.
@@ -52,8 +52,8 @@ pub(super) struct SharedParts {
 impl DiskStateBuilder {
     /// Begins a state with what the store has between two commits. The next commit need not wait for the new engine.
     pub(super) fn begin(
-        sources: SharedParts,
-        home: &GenerationHome,
+        shared: SharedParts,
+        generations: &Generations,
         peer: PeerState,
         basis: MergeBase,
         commits: MutexGuard<'_, CommitState>,
@@ -62,25 +62,25 @@ impl DiskStateBuilder {
         let ancestry = ancestry.clone();
         let (incoming, own) = match basis {
             MergeBase::State => {
-                (IncomingState::new(vector, *position, ancestry, peer), Some(sources.published.load_full()))
+                (IncomingState::new(vector, *position, ancestry, peer), Some(shared.published.load_full()))
             }
             MergeBase::Log => (IncomingState::on_log(floor, *position, ancestry, peer)?, None),
         };
-        let hold = sources.holds.hold(|| incoming.position());
+        let hold = shared.holds.hold(|| incoming.position());
         // From here on, older builders can't be installed any more.
-        let number = sources.newest.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
-        let generation = home.create(number)?;
+        let generation = generations.create(number)?;
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() });
-        Ok(Self { generation, incoming, own, hold, sources })
+        Ok(Self { generation, incoming, own, hold, shared })
     }
 
     /// Checks that this is the newest builder of the store with these parts.
-    pub(super) fn check(&self, sources: &SharedParts) -> Result<(), StorageError> {
-        let is_of_store = Arc::ptr_eq(&self.sources.newest, &sources.newest);
-        if is_of_store && self.generation.number == sources.newest.load(Ordering::SeqCst) {
+    pub(super) fn check(&self, shared: &SharedParts) -> Result<(), StorageError> {
+        let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
+        if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
             Ok(())
         } else {
             Err(StorageError::Engine("another state was begun since this one".to_owned()))
@@ -88,18 +88,18 @@ impl DiskStateBuilder {
     }
 
     /// Replays the log up to a position. Returns the number of ops.
-    fn bring_up(&mut self, to: u64) -> Result<u64, StorageError> {
-        let mut brought = 0;
+    fn replay_to(&mut self, to: u64) -> Result<u64, StorageError> {
+        let mut replayed = 0;
         while self.incoming.position() < to {
-            let ops = self.sources.log.ops_behind(self.incoming.position(), BATCH)?;
+            let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
             let Some(last) = ops.last().map(|op| op.position) else { break };
             self.redo(&ops)?;
             self.incoming.reached(last);
-            brought += ops.len() as u64;
+            replayed += ops.len() as u64;
         }
         let position = self.incoming.position();
-        self.hold = self.sources.holds.hold(|| position);
-        Ok(brought)
+        self.hold = self.shared.holds.hold(|| position);
+        Ok(replayed)
     }
 
     fn redo(&mut self, ops: &[StoredOp]) -> Result<(), StorageError> {
@@ -113,7 +113,7 @@ impl DiskStateBuilder {
             incoming.advance(&op);
         }
         let is_full = redo.write()?;
-        written(engine, is_full)
+        seal_if_full(engine, is_full)
     }
 
     /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `floor`.
@@ -127,19 +127,19 @@ impl DiskStateBuilder {
         floor: &VersionVector,
     ) -> Result<(Generation, InstalledState, Checkpoint), StorageError> {
         self.incoming.check_whole()?;
-        self.bring_up(own.position)?;
+        self.replay_to(own.position)?;
         let installed = self.incoming.installed(own, floor)?;
         let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
         let engine = self.generation.engine();
-        engine.set_aside(&stored);
-        engine.wait_for_tables()?;
+        engine.seal(&stored);
+        engine.wait_for_flush()?;
         Ok((self.generation, installed, stored))
     }
 }
 
 impl StateBuilder for DiskStateBuilder {
     fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) -> Result<(), StorageError> {
-        self.check(&self.sources)?;
+        self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
         let is_behind = |key: &str| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.keys_after(self.incoming.through())).into_iter().flatten();
@@ -150,13 +150,13 @@ impl StateBuilder for DiskStateBuilder {
     }
 
     fn catch_up(&mut self) -> Result<u64, StorageError> {
-        self.check(&self.sources)?;
+        self.check(&self.shared)?;
         self.incoming.check_whole()?;
-        let brought = self.bring_up(self.sources.published.load().position())?;
+        let replayed = self.replay_to(self.shared.published.load().position())?;
         // Installing the state flushes all of it. This leaves little for then.
-        self.generation.engine().set_part_aside();
-        self.generation.engine().wait_for_tables()?;
-        Ok(brought)
+        self.generation.engine().seal_without_checkpoint();
+        self.generation.engine().wait_for_flush()?;
+        Ok(replayed)
     }
 }
 
@@ -169,7 +169,7 @@ struct PendingKeys<'a> {
 impl PendingKeys<'_> {
     fn add(&mut self, key: Key, siblings: Siblings) -> Result<(), StorageError> {
         self.states.push((key, siblings));
-        if self.states.len() < MAX_KEYS_A_WRITE { Ok(()) } else { self.write() }
+        if self.states.len() < MAX_KEYS_PER_WRITE { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
@@ -179,16 +179,16 @@ impl PendingKeys<'_> {
         self.engine.wait_for_room()?;
         let is_full = self.engine.write(CommitChanges { states, conflicts, ..CommitChanges::default() });
         self.states.clear();
-        written(self.engine, is_full)
+        seal_if_full(self.engine, is_full)
     }
 }
 
 /// Seals the write buffer if the last write has filled it.
-fn written(engine: &Engine, is_full: bool) -> Result<(), StorageError> {
+fn seal_if_full(engine: &Engine, is_full: bool) -> Result<(), StorageError> {
     if is_full {
         // Two buffers are enough, because the present state has its own.
-        engine.wait_for_tables()?;
-        engine.set_part_aside();
+        engine.wait_for_flush()?;
+        engine.seal_without_checkpoint();
     }
     Ok(())
 }

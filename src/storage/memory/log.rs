@@ -87,7 +87,7 @@ impl MemoryLog {
     }
 
     /// Like [`after`](Self::after), but also returns ops from before the start of the log.
-    pub(super) fn behind(&self, position: u64) -> impl Iterator<Item = &StoredOp> {
+    pub(super) fn retained_after(&self, position: u64) -> impl Iterator<Item = &StoredOp> {
         self.ops.range((Bound::Excluded(position), Bound::Unbounded)).map(|(_, op)| op)
     }
 

@@ -43,7 +43,7 @@ impl MemoryStateBuilder {
         store: &MemoryStorage,
         disk: &MemoryDisk,
     ) -> Result<(BTreeMap<Key, Siblings>, InstalledState), StorageError> {
-        if !Arc::ptr_eq(&self.store.disk, &store.disk) || self.number != disk.fills {
+        if !Arc::ptr_eq(&self.store.disk, &store.disk) || self.number != disk.transfers {
             return Err(StorageError::Engine("another state was begun since this one".to_owned()));
         }
         if self.incoming.position() != disk.state.checkpoint.position {
@@ -73,9 +73,9 @@ impl StateBuilder for MemoryStateBuilder {
     fn catch_up(&mut self) -> Result<u64, StorageError> {
         self.incoming.check_whole()?;
         let disk = self.store.read();
-        let mut brought = 0;
-        for op in disk.log.behind(self.incoming.position()) {
-            brought += 1;
+        let mut replayed = 0;
+        for op in disk.log.retained_after(self.incoming.position()) {
+            replayed += 1;
             let position = op.position;
             let op = format::op::decode(&op.bytes).map_err(|error| StorageError::damaged(op.dot, error))?;
             self.incoming.check_follows(&op)?;
@@ -92,6 +92,6 @@ impl StateBuilder for MemoryStateBuilder {
         drop(disk);
         self.incoming.reached(reached);
         self.hold = self.store.holds.hold(|| reached);
-        Ok(brought)
+        Ok(replayed)
     }
 }

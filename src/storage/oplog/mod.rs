@@ -49,7 +49,7 @@ use crate::format::{self, FormatError};
 use crate::replica::{Append, Checkpoint};
 
 /// How far files are filled with zeros ahead of the last commit.
-const FILL_BYTES: u64 = 1 << 20;
+const PREALLOCATE_BYTES: u64 = 1 << 20;
 
 /// The committed part of the log, for readers.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ pub(super) struct Appender {
     /// Where the next commit goes.
     end: u64,
     /// How far the file is filled with zeros.
-    filled: u64,
+    preallocated: u64,
     /// The position of the next op.
     next: u64,
     buffer: Vec<u8>,
@@ -276,9 +276,9 @@ impl Appender {
         let Segment { file, .. } = &*self.segment;
         file.write_all_at(&self.buffer, self.end)?;
         self.end += self.buffer.len() as u64;
-        if self.end > self.filled {
-            self.filled = self.end + FILL_BYTES;
-            file.write_all_at(&vec![0; FILL_BYTES as usize], self.end)?;
+        if self.end > self.preallocated {
+            self.preallocated = self.end + PREALLOCATE_BYTES;
+            file.write_all_at(&vec![0; PREALLOCATE_BYTES as usize], self.end)?;
         }
         file.sync_data()
     }
@@ -298,9 +298,9 @@ impl Appender {
     }
 
     /// Continues after `position` in a new segment, whose base is the end of the log or an installed state. After an
-    /// error, the segment may exist: see [`may_have_gone_on`](Self::may_have_gone_on). If not, commits can be appended
+    /// error, the segment may exist: see [`may_have_rotated`](Self::may_have_rotated). If not, commits can be appended
     /// as before.
-    pub(super) fn go_on(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
+    pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
         let leap = base.leaped.then(|| base.vector.clone());
         self.begin_segment(position + 1, Some(base))?;
         self.next = position + 1;
@@ -316,21 +316,21 @@ impl Appender {
     }
 
     /// Whether a segment after `position` may exist on disk.
-    pub(super) fn may_have_gone_on(&self, position: u64) -> bool {
+    pub(super) fn may_have_rotated(&self, position: u64) -> bool {
         !matches!(Segment::path(&self.directory, position + 1).try_exists(), Ok(false))
     }
 
     fn begin_segment(&mut self, first: u64, base: Option<Base>) -> Result<(), StorageError> {
         self.close().map_err(StorageError::Log)?;
         let segment = Segment::create(&self.directory, first, base).map_err(StorageError::Log)?;
-        (self.end, self.filled) = (segment.start, segment.start);
+        (self.end, self.preallocated) = (segment.start, segment.start);
         self.segment = Arc::new(segment);
         Ok(())
     }
 
     fn close(&mut self) -> io::Result<()> {
         self.segment.file.set_len(self.end)?;
-        self.filled = self.end;
+        self.preallocated = self.end;
         self.segment.file.sync_all()?;
         let index = self.log.read_committed().index.of_last_segment(self.segment.first);
         summary::write(&self.segment, self.end, self.last_position(), index)

@@ -45,12 +45,12 @@ pub(in crate::storage) fn open(
     begin(&segment, next, &mut index)?;
     let (SegmentScan { begin, end, next, index: of_segment, .. }, rest) = scan_last(&segment)?;
     index.extend(of_segment)?;
-    let filled = settle(&segment, begin, end, &rest).map_err(StorageError::Log)?;
+    let preallocated = settle(&segment, begin, end, &rest).map_err(StorageError::Log)?;
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
     let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
     let (directory, buffer) = (directory.to_owned(), Vec::new());
-    let appender = Appender { directory, log: log.clone(), segment, end, filled, next, buffer, segment_bytes };
+    let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, buffer, segment_bytes };
     Ok((appender, log))
 }
 

@@ -39,12 +39,12 @@ impl OpLog {
         limit: BatchLimit,
     ) -> Result<Vec<StoredOp>, StorageError> {
         let start = self.read_committed().start();
-        self.ops_behind(position.max(start), limit)
+        self.retained_ops_after(position.max(start), limit)
     }
 
     /// Like [`ops_after`](Self::ops_after), but also returns ops before the start of the log. A gap ends a batch, and
     /// the next batch continues after it.
-    pub(in crate::storage) fn ops_behind(
+    pub(in crate::storage) fn retained_ops_after(
         &self,
         position: u64,
         limit: BatchLimit,
@@ -67,16 +67,16 @@ impl OpLog {
         let mut scan = LogScan { log: self, walk };
         loop {
             match scan.step()? {
-                FoundOp::Op { position: found, .. } if found <= position => {}
-                FoundOp::Op { position, dot, bytes } => {
+                ScanStep::Op { position: found, .. } if found <= position => {}
+                ScanStep::Op { position, dot, bytes } => {
                     // The ops in between may have been trimmed meanwhile.
                     let goes_on = batch.ops.last().is_none_or(|last| last.position + 1 == position);
                     if !goes_on || !batch.add(StoredOp { position, dot, bytes: Bytes::copy_from_slice(bytes) }) {
                         return Ok(batch.ops);
                     }
                 }
-                FoundOp::Other => {}
-                FoundOp::End => return Ok(batch.ops),
+                ScanStep::Other => {}
+                ScanStep::End => return Ok(batch.ops),
             }
         }
     }
@@ -88,7 +88,10 @@ impl OpLog {
             let (first, behind) = {
                 let committed = self.read_committed();
                 let Some(range) = committed.index.clip(range) else { continue };
-                (committed.way_to(range.origin.dot(range.first))?, committed.way_to(range.origin.dot(range.last + 1))?)
+                (
+                    committed.path_to(range.origin.dot(range.first))?,
+                    committed.path_to(range.origin.dot(range.last + 1))?,
+                )
             };
             bytes += self.bytes_before(behind)? - self.bytes_before(first)?;
         }
@@ -102,10 +105,10 @@ impl OpLog {
         let mut scan = LogScan { log: self, walk };
         loop {
             match scan.step()? {
-                FoundOp::Op { dot: found, .. } if found == to => return Ok(bytes),
-                FoundOp::Op { dot: found, bytes: op, .. } if found.origin == to.origin => bytes += op.len() as u64,
-                FoundOp::Op { .. } | FoundOp::Other => {}
-                FoundOp::End => return Err(index::missing(to)),
+                ScanStep::Op { dot: found, .. } if found == to => return Ok(bytes),
+                ScanStep::Op { dot: found, bytes: op, .. } if found.origin == to.origin => bytes += op.len() as u64,
+                ScanStep::Op { .. } | ScanStep::Other => {}
+                ScanStep::End => return Err(index::missing(to)),
             }
         }
     }
@@ -121,9 +124,9 @@ impl OpLog {
                 scan.skip_to(walk);
             }
             let (position, dot, bytes) = match scan.step()? {
-                FoundOp::Op { position, dot, bytes } => (position, dot, bytes),
-                FoundOp::Other => continue,
-                FoundOp::End => return self.scan_again(wanted, batch, missing),
+                ScanStep::Op { position, dot, bytes } => (position, dot, bytes),
+                ScanStep::Other => continue,
+                ScanStep::End => return self.scan_again(wanted, batch, missing),
             };
             let Some(range) = wanted.get_mut(&dot.origin).filter(|range| range.first <= dot.counter) else { continue };
             if range.first < dot.counter {
@@ -196,7 +199,7 @@ impl Committed {
     }
 
     /// How to count the bytes before an op, which is in the log or will be the next of its origin.
-    fn way_to(&self, to: Dot) -> Result<PathToOp, StorageError> {
+    fn path_to(&self, to: Dot) -> Result<PathToOp, StorageError> {
         let all = self.index.origins.get(&to.origin).filter(|all| all.last < to.counter).map(|all| all.bytes);
         if let Some(before) = all {
             return Ok(PathToOp { to, before, walk: None });
@@ -219,7 +222,7 @@ struct LogScan<'a> {
     walk: RecordWalk,
 }
 
-enum FoundOp<'s> {
+enum ScanStep<'s> {
     Op { position: u64, dot: Dot, bytes: &'s [u8] },
     Other,
     End,
@@ -234,21 +237,21 @@ impl LogScan<'_> {
         }
     }
 
-    fn step(&mut self) -> Result<FoundOp<'_>, StorageError> {
+    fn step(&mut self) -> Result<ScanStep<'_>, StorageError> {
         let offset = self.walk.offset();
         let segment = self.walk.segment.clone();
         if offset >= self.walk.end {
-            let Some(next) = self.log.segment(Bound::Excluded(segment.first)) else { return Ok(FoundOp::End) };
+            let Some(next) = self.log.segment(Bound::Excluded(segment.first)) else { return Ok(ScanStep::End) };
             self.walk = next.segment.walk(next.segment.start, next.end);
-            return Ok(FoundOp::Other);
+            return Ok(ScanStep::Other);
         }
         let log = self.log;
         match self.walk.step() {
             Ok(RecordStep::Record(_, LogRecord::Op { position, bytes })) => {
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
-                Ok(FoundOp::Op { position, dot, bytes })
+                Ok(ScanStep::Op { position, dot, bytes })
             }
-            Ok(RecordStep::Record(..) | RecordStep::End) => Ok(FoundOp::Other),
+            Ok(RecordStep::Record(..) | RecordStep::End) => Ok(ScanStep::Other),
             Ok(RecordStep::Broken) => {
                 log.note_damage(&segment);
                 Err(broken(&segment, offset))

@@ -9,8 +9,8 @@ use fastrand::Rng;
 use crate::Micros;
 use crate::schedule::Settings;
 use crate::volume::{Commit, Volume};
-use crate::world::Happening;
-use crate::world::state_transfer::{Filled, Installation, Sending, Waiting};
+use crate::world::WorldEvent;
+use crate::world::state_transfer::{IncomingTransfer, Installation, OutgoingTransfer, PendingPush};
 
 /// The wall-clock time at which simulations begin.
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -23,7 +23,7 @@ pub struct Machine {
     /// A backup of the volume, and when it was taken.
     pub backup: Option<(Micros, Volume)>,
     /// While the machine is paused: the events that wait for it.
-    pub paused: Option<Vec<Happening>>,
+    pub paused: Option<Vec<WorldEvent>>,
     /// The disk fault that the next commit meets.
     pub disk_fault: Option<DiskFault>,
     /// A commit whose `fdatasync` failed. The next start decides whether it is on disk.
@@ -68,17 +68,17 @@ pub struct Process {
     /// Writes that wait for an answer, with the index of the client's request.
     pub writes: BTreeMap<RequestId, usize>,
     /// Pushes that wait for an answer.
-    pub pushes: BTreeMap<RequestId, Waiting>,
+    pub pushes: BTreeMap<RequestId, PendingPush>,
     /// For each link, the state transfer to that peer.
-    pub sending: Vec<Option<Sending>>,
+    pub outgoing: Vec<Option<OutgoingTransfer>>,
     /// How many chunks of its state were sent to a peer although the log had all ops that the peer lacked.
     pub needless_chunks: u64,
     /// The incoming state transfer.
-    pub filling: Option<Filled>,
+    pub incoming: Option<IncomingTransfer>,
     /// A complete incoming state: it waits for the disk, or the disk is installing it.
     pub installation: Option<Installation>,
     /// Writes and pushes that wait until the installation is over.
-    pub held_back: VecDeque<Happening>,
+    pub held_back: VecDeque<WorldEvent>,
     /// When to check next whether the log can be trimmed.
     pub next_trim: Micros,
     /// For each link, the attempt under way.
@@ -116,7 +116,7 @@ impl Machine {
         self.boots += 1;
         let boot = (index as u64 + 1) << 32 | self.boots;
         let peers: Vec<_> = peers(self.node, settings.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-        let (tries, sending) = (vec![None; peers.len()], peers.iter().map(|_| None).collect());
+        let (tries, outgoing) = (vec![None; peers.len()], peers.iter().map(|_| None).collect());
         let mut options = ReplicaOptions::new("simulated", self.node, peers);
         options.max_waiting_ops = settings.waiting_ops;
         options.max_siblings = settings.siblings;
@@ -130,9 +130,9 @@ impl Machine {
             is_committing: false,
             writes: BTreeMap::new(),
             pushes: BTreeMap::new(),
-            sending,
+            outgoing,
             needless_chunks: 0,
-            filling: None,
+            incoming: None,
             installation: None,
             held_back: VecDeque::new(),
             next_trim: 0,

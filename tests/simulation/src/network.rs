@@ -16,7 +16,7 @@ const KEPT: usize = 64;
 
 /// A message on its way.
 #[derive(Clone, Debug)]
-pub struct Letter {
+pub struct Packet {
     /// The machine that sent it and the run of its process. The answer goes there.
     pub sender: (usize, u64),
     /// The sender's link.

@@ -4,7 +4,7 @@
 mod state_transfer;
 
 use fastrand::Rng;
-pub use state_transfer::{Blow, Point};
+pub use state_transfer::{TransferFault, TransferPoint};
 
 use crate::Micros;
 
@@ -142,17 +142,17 @@ pub enum Fault {
     /// Kills the process and starts it on an empty volume.
     Wipe(usize),
     /// Starts a second process with the same node id on a copy of the volume.
-    Twin(usize),
+    StartDuplicate(usize),
     /// Swaps the addresses of two nodes.
     SwapAddresses(usize, usize),
     RestoreAddresses,
     /// Delivers an old message to the machine again.
     Replay(usize),
     /// Makes the node's address lead to the second process with its id, if there is one.
-    ReachTwin(usize),
+    RouteToDuplicate(usize),
     /// Lets this many chunks of state transfers pass the point, on any nodes. Then does the blow to the sender and the
     /// receiver of the next chunk, and undoes it after the given time.
-    Ambush(usize, Point, Blow, Micros),
+    Trigger(usize, TransferPoint, TransferFault, Micros),
 }
 
 pub fn generate(seed: u64) -> Schedule {
@@ -312,7 +312,7 @@ const KINDS: [Kind; 16] = [
     },
     |rng, nodes, from, _, steps| {
         let node = rng.usize(0..nodes);
-        let fault = if rng.bool() { Fault::Wipe(node) } else { Fault::Twin(node) };
+        let fault = if rng.bool() { Fault::Wipe(node) } else { Fault::StartDuplicate(node) };
         push(steps, &[(from, fault)]);
     },
     |rng, nodes, from, to, steps| {

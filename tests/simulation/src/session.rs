@@ -12,14 +12,14 @@ use crate::schedule::{ClientStep, ContextFrom};
 
 /// A causal context that a client holds.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct ClientContext {
     /// The token, as the client sends it.
     pub token: Arc<str>,
     /// The decoded context, for the checker.
     pub decoded: Arc<history::Context>,
 }
 
-impl Held {
+impl ClientContext {
     /// Encodes a context, as a node answers it.
     pub fn new(context: &CausalContext) -> Self {
         let token: Arc<str> = token::encode(context).into();
@@ -46,7 +46,7 @@ pub fn origin(origin: causeway_protocol::causality::Origin) -> history::Origin {
 #[derive(Default)]
 pub struct Session {
     /// Its newest context, and the previous one.
-    pub contexts: [Option<Held>; 2],
+    pub contexts: [Option<ClientContext>; 2],
     pub steps: VecDeque<ClientStep>,
     /// Whether its writes carry idempotency keys.
     pub names_writes: bool,
@@ -59,7 +59,7 @@ impl Session {
         Self { names_writes: number % 2 == 1, ..Self::default() }
     }
 
-    pub fn remember(&mut self, context: Held) {
+    pub fn remember(&mut self, context: ClientContext) {
         let [newest, before] = &mut self.contexts;
         *before = newest.replace(context);
     }
@@ -69,7 +69,7 @@ impl Session {
 pub struct Request {
     pub session: usize,
     pub step: ClientStep,
-    pub context: Option<Held>,
+    pub context: Option<ClientContext>,
     /// The value that a write writes; unused for a read.
     pub value: u64,
     pub start: Micros,
@@ -86,7 +86,7 @@ pub struct Request {
     pub is_done: bool,
 }
 
-pub fn context_of(sessions: &[Session], session: usize, from: ContextFrom) -> Option<Held> {
+pub fn context_of(sessions: &[Session], session: usize, from: ContextFrom) -> Option<ClientContext> {
     match from {
         ContextFrom::Nowhere => None,
         ContextFrom::Own => sessions[session].contexts[0].clone(),

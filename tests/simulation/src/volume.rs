@@ -190,12 +190,13 @@ impl Volume {
     }
 
     /// Replaces the state with the merged one, after it applied the rest of the log. This is atomic.
-    pub fn install(&mut self, mut fill: Fill) -> InstalledState {
-        fill.catch_up(self);
+    pub fn install(&mut self, mut builder: StateBuilder) -> InstalledState {
+        builder.replay_log(self);
         let own = self.checkpoint();
-        assert_eq!(fill.filling.position(), own.position, "a commit came while a state was installed");
-        let installed = fill.filling.installed(&own, &self.floor).expect("the log has all that came since it began");
-        self.keys = fill.keys;
+        assert_eq!(builder.incoming.position(), own.position, "a commit came while a state was installed");
+        let installed =
+            builder.incoming.installed(&own, &self.floor).expect("the log has all that came since it began");
+        self.keys = builder.keys;
         self.parents = installed.ancestry.iter().map(|(of, parents)| (of, format::ancestry::encode(parents))).collect();
         self.checkpoint = Some(format::checkpoint::encode(&installed.checkpoint));
         self.floor = installed.floor.clone();
@@ -215,35 +216,35 @@ impl KeyStates for Volume {
 }
 
 /// The merge of a peer's state with the volume's own, built next to the current state.
-pub struct Fill {
+pub struct StateBuilder {
     /// The volume's keys when the merge began.
     own: BTreeMap<Key, Vec<u8>>,
     keys: BTreeMap<Key, Vec<u8>>,
-    filling: IncomingState,
+    incoming: IncomingState,
 }
 
-impl Fill {
+impl StateBuilder {
     /// Begins to merge a peer's state into the volume's current one.
     pub fn begin(volume: &Volume, peer: PeerState) -> Self {
         let Checkpoint { vector, position, .. } = volume.checkpoint();
-        let filling = IncomingState::new(&vector, position, volume.ancestry(), peer);
-        Self { own: volume.keys.clone(), keys: BTreeMap::new(), filling }
+        let incoming = IncomingState::new(&vector, position, volume.ancestry(), peer);
+        Self { own: volume.keys.clone(), keys: BTreeMap::new(), incoming }
     }
 
     /// The merge needs the log after this position.
     pub fn position(&self) -> u64 {
-        self.filling.position()
+        self.incoming.position()
     }
 
     /// Merges the peer's next keys: all that it has up to `through`. `None` means that these are its last.
     pub fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) {
-        self.filling.check(&keys, through).expect("chunks are taken in order");
-        let from = self.filling.through().map_or(Bound::Unbounded, Bound::Excluded);
+        self.incoming.check(&keys, through).expect("chunks are taken in order");
+        let from = self.incoming.through().map_or(Bound::Unbounded, Bound::Excluded);
         let own = self.own.range::<str, _>((from, Bound::Unbounded));
         let own = own.take_while(|(key, _)| through.is_none_or(|through| &***key <= through));
         let own = own.map(|(key, bytes)| Ok((key.clone(), format::siblings::decode(bytes)?)));
         let built = &mut self.keys;
-        let merged = self.filling.merge(own, keys, through, |key, siblings| {
+        let merged = self.incoming.merge(own, keys, through, |key, siblings| {
             built.insert(key, format::siblings::encode(&siblings));
             Ok(())
         });
@@ -251,20 +252,20 @@ impl Fill {
     }
 
     /// Applies the ops that were logged since the merge began.
-    pub fn catch_up(&mut self, volume: &Volume) {
-        self.filling.check_whole().expect("chunks are taken up to the last");
-        for (position, _, bytes) in volume.log_after(self.filling.position()) {
+    pub fn replay_log(&mut self, volume: &Volume) {
+        self.incoming.check_whole().expect("chunks are taken up to the last");
+        for (position, _, bytes) in volume.log_after(self.incoming.position()) {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {
                 let siblings = self.keys.remove(&entry.key).map(|bytes| format::siblings::decode(&bytes));
                 let mut siblings = siblings.transpose().expect("as it was encoded").unwrap_or_default();
-                self.filling.apply(position, &op, entry, &mut siblings);
+                self.incoming.apply(position, &op, entry, &mut siblings);
                 if !siblings.is_empty() {
                     self.keys.insert(entry.key.clone(), format::siblings::encode(&siblings));
                 }
             }
-            self.filling.advance(&op);
+            self.incoming.advance(&op);
         }
-        self.filling.reached(volume.checkpoint().position);
+        self.incoming.reached(volume.checkpoint().position);
     }
 }

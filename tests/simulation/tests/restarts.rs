@@ -40,14 +40,14 @@ struct Node {
     staged: Vec<Append>,
 }
 
-enum Letter {
+enum Message {
     Push { from: usize, to: usize, link: LinkId, carried: Vec<Dot>, push: Push },
     Answer { to: usize, link: LinkId, carried: Vec<Dot>, outcome: Result<PushAnswer, Rejection> },
 }
 
 struct Cluster {
     nodes: Vec<Node>,
-    letters: VecDeque<Letter>,
+    messages: VecDeque<Message>,
     /// Unanswered pushes. The key is the receiver with its request, the value is the sender.
     open: BTreeMap<(usize, RequestId), (usize, LinkId, Vec<Dot>)>,
     cut: bool,
@@ -70,8 +70,8 @@ impl Cluster {
             recovered: Recovered::default(),
             staged: Vec::new(),
         };
-        let (letters, open) = Default::default();
-        Self { nodes: (0..NODES).map(node).collect(), letters, open, cut: true, now_ms: 1_000, requests: 0 }
+        let (messages, open) = Default::default();
+        Self { nodes: (0..NODES).map(node).collect(), messages, open, cut: true, now_ms: 1_000, requests: 0 }
     }
 
     /// Restarts a node from its disk, and writes to it.
@@ -99,7 +99,7 @@ impl Cluster {
                 Effect::Send(send) => self.post(id, send),
                 Effect::Pushed { request, outcome } => {
                     let (to, link, carried) = self.open.remove(&(id, request)).unwrap();
-                    self.letters.push_back(Letter::Answer { to, link, carried, outcome });
+                    self.messages.push_back(Message::Answer { to, link, carried, outcome });
                 }
                 Effect::Written { outcome, .. } => drop(outcome.unwrap()),
                 _ => {}
@@ -118,23 +118,23 @@ impl Cluster {
         let last: VersionVector = ops.iter().map(|op| op.dot).collect();
         let to = link.0 + usize::from(link.0 >= from);
         let push = Push { ops, ..push };
-        self.letters.push_back(Letter::Push { from, to, link, carried: last.entries().collect(), push });
+        self.messages.push_back(Message::Push { from, to, link, carried: last.entries().collect(), push });
     }
 
     /// Delivers messages and commits until no message is under way and everything is durable.
     fn deliver_all(&mut self) {
         loop {
             (0..NODES).for_each(|id| self.persist(id));
-            match self.letters.pop_front() {
-                Some(Letter::Push { from, to, link, .. }) if self.cut && (from == CUT_OFF || to == CUT_OFF) => {
+            match self.messages.pop_front() {
+                Some(Message::Push { from, to, link, .. }) if self.cut && (from == CUT_OFF || to == CUT_OFF) => {
                     self.feed(from, Input::SendFailed { link, rejection: None });
                 }
-                Some(Letter::Push { from, to, link, carried, push }) => {
+                Some(Message::Push { from, to, link, carried, push }) => {
                     let request = self.request();
                     self.open.insert((to, request), (from, link, carried));
                     self.feed(to, Input::Push { request, push });
                 }
-                Some(Letter::Answer { to, link, carried, outcome }) => {
+                Some(Message::Answer { to, link, carried, outcome }) => {
                     self.feed(to, Input::Answered { link, carried, answer: outcome.unwrap() });
                 }
                 None if self.nodes.iter().all(|node| node.staged.is_empty()) => return,

@@ -171,7 +171,7 @@ pub(super) fn state_answers() -> [ChunkAnswer; 4] {
 }
 
 /// The answer to a node with a duplicate id.
-pub(super) fn answer_to_a_twin() -> PushAnswer {
+pub(super) fn answer_with_duplicate_id() -> PushAnswer {
     PushAnswer { duplicate_ms: Some(1_500), ..answer() }
 }
 
@@ -186,7 +186,7 @@ pub(super) fn rejections() -> [Rejection; 6] {
     ]
 }
 
-pub(super) fn question() -> ReportRequest {
+pub(super) fn report_request() -> ReportRequest {
     ReportRequest {
         cluster: "causeway".to_owned(),
         to: Some(1),
@@ -195,7 +195,7 @@ pub(super) fn question() -> ReportRequest {
     }
 }
 
-pub(super) fn facts() -> NodeReport {
+pub(super) fn node_report() -> NodeReport {
     let link = LinkReport {
         to: Some(2),
         address: "http://node2.replication:7000".to_owned(),
@@ -238,7 +238,7 @@ pub(super) fn facts() -> NodeReport {
 }
 
 /// A report with fields that version 0.1.0 does not know and skips.
-pub(super) fn facts_of_transfers() -> NodeReport {
+pub(super) fn report_with_transfers() -> NodeReport {
     let transfer = |keys| TransferReport {
         peer: 2,
         began_ms: 1_795_000_000_002,
@@ -252,23 +252,23 @@ pub(super) fn facts_of_transfers() -> NodeReport {
 }
 
 /// The report of a node that knows duplicate node ids.
-pub(super) fn facts_with_twins() -> NodeReport {
-    NodeReport { duplicate_ids: vec![0, 7], ..facts() }
+pub(super) fn report_with_duplicate_ids() -> NodeReport {
+    NodeReport { duplicate_ids: vec![0, 7], ..node_report() }
 }
 
 /// A request that names its sender.
-pub(super) fn question_from() -> ReportRequest {
-    ReportRequest { from: Some(0), ..question() }
+pub(super) fn report_request_with_sender() -> ReportRequest {
+    ReportRequest { from: Some(0), ..report_request() }
 }
 
-pub(super) fn facts_of_members() -> NodeReport {
+pub(super) fn report_with_members() -> NodeReport {
     let unknown = vec![UnknownMember { node: 3, heard_ms: 1_795_000_000_002 }];
-    NodeReport { members: Some(MembersReport { removed: vec![4, 5], unknown, draining: true }), ..facts() }
+    NodeReport { members: Some(MembersReport { removed: vec![4, 5], unknown, draining: true }), ..node_report() }
 }
 
 /// The report of a node with damaged data.
-pub(super) fn facts_of_damage() -> NodeReport {
-    NodeReport { damage: Some(DamageReport { keys: true, log: false }), ..facts() }
+pub(super) fn report_with_damage() -> NodeReport {
+    NodeReport { damage: Some(DamageReport { keys: true, log: false }), ..node_report() }
 }
 
 /// The context that a write with a context returns.

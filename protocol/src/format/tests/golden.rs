@@ -38,18 +38,42 @@ golden!(
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
-golden!(question, examples::question(), report::encode_question, report::decode_question);
-golden!(facts, examples::facts(), report::encode_facts, report::decode_facts);
-golden!(facts_of_transfers, "protocol2", examples::facts_of_transfers(), report::encode_facts, report::decode_facts);
+golden!(report_request, examples::report_request(), report::encode_question, report::decode_question);
+golden!(node_report, examples::node_report(), report::encode_facts, report::decode_facts);
+golden!(
+    report_with_transfers,
+    "protocol2",
+    examples::report_with_transfers(),
+    report::encode_facts,
+    report::decode_facts
+);
 golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });
-golden!(question_from, "protocol2", examples::question_from(), report::encode_question, report::decode_question);
-golden!(facts_of_members, "protocol2", examples::facts_of_members(), report::encode_facts, report::decode_facts);
-golden!(facts_with_twins, "protocol2", examples::facts_with_twins(), report::encode_facts, report::decode_facts);
-golden!(facts_of_damage, "protocol2", examples::facts_of_damage(), report::encode_facts, report::decode_facts);
-golden!(answer_to_a_twin, "protocol2", examples::answer_to_a_twin(), message::encode_answer, message::decode_answer);
+golden!(
+    report_request_with_sender,
+    "protocol2",
+    examples::report_request_with_sender(),
+    report::encode_question,
+    report::decode_question
+);
+golden!(report_with_members, "protocol2", examples::report_with_members(), report::encode_facts, report::decode_facts);
+golden!(
+    report_with_duplicate_ids,
+    "protocol2",
+    examples::report_with_duplicate_ids(),
+    report::encode_facts,
+    report::decode_facts
+);
+golden!(report_with_damage, "protocol2", examples::report_with_damage(), report::encode_facts, report::decode_facts);
+golden!(
+    answer_with_duplicate_id,
+    "protocol2",
+    examples::answer_with_duplicate_id(),
+    message::encode_answer,
+    message::decode_answer
+);
 golden!(
     push_with_echo,
     "protocol2",

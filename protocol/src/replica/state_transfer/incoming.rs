@@ -18,18 +18,18 @@ pub struct PeerState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidState {
     #[error("a part of a peer's state comes behind its end")]
-    BehindTheEnd,
+    AfterEnd,
     /// The part does not continue where the previous one ended, or is not sorted.
     #[error("a part of a peer's state is out of order")]
     OutOfOrder,
     /// The part has a key without a name or without siblings.
     #[error("a part of a peer's state has a key that can't be")]
-    NoSuchKey,
+    EmptyKey,
     #[error("a state is not whole: keys of the peer are missing")]
-    NotWhole,
+    Incomplete,
     /// This node can use only its log, which together with the peer's state lacks ops that the node had.
     #[error("it lacks ops that this node's log does not have any more")]
-    Lacks,
+    MissingOps,
     /// The log lost this op, which is needed, after the transfer began.
     #[error("the log does not have op {0} any more")]
     Gap(Dot),
@@ -38,14 +38,14 @@ pub enum InvalidState {
 /// The merged state during a state transfer, without its keys.
 #[derive(Debug)]
 pub struct IncomingState {
-    merging: StateMerge,
+    merge: StateMerge,
     theirs: VersionVector,
     /// The ops that the merged state includes, and those applied from the log since.
     vector: VersionVector,
     ancestry: Ancestry,
     totals: Totals,
     /// The highest clock reading of the peer's siblings.
-    heard: Hlc,
+    peer_hlc: Hlc,
     through: KeyProgress,
     /// The position up to which this node's log is applied.
     position: u64,
@@ -65,14 +65,14 @@ impl IncomingState {
             ancestry.insert(origin, parents);
         }
         let theirs = peer.vector;
-        let merging = StateMerge::new(own, position, &theirs, &ancestry);
+        let merge = StateMerge::new(own, position, &theirs, &ancestry);
         Self {
-            vector: merging.vector().clone(),
-            merging,
+            vector: merge.vector().clone(),
+            merge,
             theirs,
             ancestry,
             totals: Totals::default(),
-            heard: Hlc(0),
+            peer_hlc: Hlc(0),
             through: KeyProgress::Nothing,
             position,
         }
@@ -85,11 +85,11 @@ impl IncomingState {
         ancestry: Ancestry,
         peer: PeerState,
     ) -> Result<Self, InvalidState> {
-        let filling = Self::new(&VersionVector::new(), position, ancestry, peer);
-        if !filling.ancestry.includes(&filling.theirs, floor) {
-            return Err(InvalidState::Lacks);
+        let incoming = Self::new(&VersionVector::new(), position, ancestry, peer);
+        if !incoming.ancestry.includes(&incoming.theirs, floor) {
+            return Err(InvalidState::MissingOps);
         }
-        Ok(Self { position: 0, ..filling })
+        Ok(Self { position: 0, ..incoming })
     }
 
     /// Returns the key after which the next part begins.
@@ -112,7 +112,7 @@ impl IncomingState {
     /// Checks that the peer's next part may have these keys and end at `through` (`None`: at the end of the state).
     pub fn check(&self, keys: &[(Key, Siblings)], through: Option<&str>) -> Result<(), InvalidState> {
         if self.through == KeyProgress::All {
-            return Err(InvalidState::BehindTheEnd);
+            return Err(InvalidState::AfterEnd);
         }
         let (first, last) = (keys.first().map(|(key, _)| &**key), keys.last().map(|(key, _)| &**key));
         let is_in_order = keys.is_sorted_by(|(left, _), (right, _)| left < right)
@@ -122,19 +122,19 @@ impl IncomingState {
             return Err(InvalidState::OutOfOrder);
         }
         if keys.iter().any(|(key, siblings)| key.is_empty() || siblings.is_empty()) {
-            return Err(InvalidState::NoSuchKey);
+            return Err(InvalidState::EmptyKey);
         }
         Ok(())
     }
 
-    /// Merges one part: this node's keys and the peer's, both in order. Calls `found` for each key that has siblings
+    /// Merges one part: this node's keys and the peer's, both in order. Calls `emit` for each key that has siblings
     /// afterwards.
     pub fn merge<E>(
         &mut self,
         own: impl Iterator<Item = Result<(Key, Siblings), E>>,
         theirs: Vec<(Key, Siblings)>,
         through: Option<&str>,
-        mut found: impl FnMut(Key, Siblings) -> Result<(), E>,
+        mut emit: impl FnMut(Key, Siblings) -> Result<(), E>,
     ) -> Result<(), E> {
         let none = Siblings::default();
         let (mut own, mut theirs) = (own.peekable(), theirs.into_iter().peekable());
@@ -143,13 +143,13 @@ impl IncomingState {
             let other = if side.is_ge() { theirs.next() } else { None };
             let (mine, other) = (mine.as_ref(), other.as_ref());
             let merged =
-                self.merging.merge(mine.map_or(&none, |(_, own)| own), other.map_or(&none, |(_, theirs)| theirs));
+                self.merge.merge(mine.map_or(&none, |(_, own)| own), other.map_or(&none, |(_, theirs)| theirs));
             let Some((key, _)) = mine.or(other) else { break };
-            let heard = other.into_iter().flat_map(|(_, siblings)| siblings.iter().map(|sibling| sibling.hlc)).max();
-            self.heard = self.heard.max(heard.unwrap_or(Hlc(0)));
+            let peer_hlc = other.into_iter().flat_map(|(_, siblings)| siblings.iter().map(|sibling| sibling.hlc)).max();
+            self.peer_hlc = self.peer_hlc.max(peer_hlc.unwrap_or(Hlc(0)));
             self.totals.add(merged.len());
             if !merged.is_empty() {
-                found(key.clone(), merged)?;
+                emit(key.clone(), merged)?;
             }
         }
         self.through = through.map_or(KeyProgress::All, |through| KeyProgress::Key(through.into()));
@@ -157,7 +157,7 @@ impl IncomingState {
     }
 
     pub fn check_whole(&self) -> Result<(), InvalidState> {
-        if self.through == KeyProgress::All { Ok(()) } else { Err(InvalidState::NotWhole) }
+        if self.through == KeyProgress::All { Ok(()) } else { Err(InvalidState::Incomplete) }
     }
 
     /// Checks that the op's dependencies are there: the log may have been trimmed since the transfer began.
@@ -168,7 +168,7 @@ impl IncomingState {
 
     /// Applies an entry of an op from this node's log, unless the merged state already includes the op.
     pub fn apply(&mut self, position: u64, op: &Op, entry: &Entry, siblings: &mut Siblings) {
-        if !self.merging.covers(op.dot) {
+        if !self.merge.covers(op.dot) {
             self.totals.remove(siblings.len());
             siblings.apply(op.dot, op.hlc, position, entry);
             self.totals.add(siblings.len());
@@ -179,7 +179,7 @@ impl IncomingState {
 
     /// Records an op of this node's log after its entries were applied.
     pub fn advance(&mut self, op: &Op) {
-        if !self.merging.covers(op.dot) {
+        if !self.merge.covers(op.dot) {
             self.ancestry.insert(op.dot.origin, &op.parents);
             self.ancestry.advance(&mut self.vector, op.dot);
         }
@@ -193,15 +193,15 @@ impl IncomingState {
     /// `floor` includes.
     pub fn installed(&self, own: &Checkpoint, floor: &VersionVector) -> Result<InstalledState, InvalidState> {
         if !self.ancestry.includes(&self.vector, &own.vector) {
-            return Err(InvalidState::Lacks);
+            return Err(InvalidState::MissingOps);
         }
         let missed = self.theirs.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect();
         let mut floor = floor.clone();
         self.ancestry.join(&mut floor, &missed);
         let checkpoint = Checkpoint {
             vector: self.vector.clone(),
-            position: self.merging.position(),
-            hlc: own.hlc.max(self.heard),
+            position: self.merge.position(),
+            hlc: own.hlc.max(self.peer_hlc),
             totals: self.totals,
         };
         Ok(InstalledState { checkpoint, ancestry: self.ancestry.clone(), floor })
@@ -225,30 +225,30 @@ mod tests {
     use crate::replica::Sibling;
 
     #[test]
-    fn what_the_peer_has_too_and_came_meanwhile_keeps_its_place_here() {
+    fn an_op_that_arrives_during_the_transfer_keeps_its_position() {
         let dot = Origin::new(NodeId(1), Incarnation(7)).dot(1);
         let (key, hlc): (Key, Hlc) = ("k".into(), Hlc(5));
         let theirs = VersionVector::from_iter([dot]);
         let peer = PeerState { vector: theirs.clone(), ancestry: Ancestry::new() };
-        let mut filling = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);
+        let mut incoming = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);
         let held = Siblings::new(vec![Sibling { dot, hlc, arrival: 9, value: "v".into() }]);
         let none = std::iter::empty::<Result<(Key, Siblings), InvalidState>>();
-        let mut found = Vec::new();
+        let mut merged = Vec::new();
         let keep = |key, siblings| {
-            found.push((key, siblings));
+            merged.push((key, siblings));
             Ok(())
         };
-        filling.merge(none, vec![(key.clone(), held)], None, keep).expect("what is merged is whole");
-        let (_, mut siblings) = found.pop().expect("it was merged");
+        incoming.merge(none, vec![(key.clone(), held)], None, keep).expect("what is merged is whole");
+        let (_, mut siblings) = merged.pop().expect("it was merged");
         let entry = Entry { key, value: Some("v".into()), replaces: Vec::new() };
         let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
         let op = Op { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None };
-        filling.apply(4, &op, &entry, &mut siblings);
-        filling.advance(&op);
+        incoming.apply(4, &op, &entry, &mut siblings);
+        incoming.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();
         assert_eq!(arrivals, [4]);
         let installed =
-            filling.installed(&Checkpoint { vector: theirs.clone(), ..Checkpoint::default() }, &VersionVector::new());
+            incoming.installed(&Checkpoint { vector: theirs.clone(), ..Checkpoint::default() }, &VersionVector::new());
         let installed = installed.expect("the log has lost nothing");
         assert_eq!(installed.checkpoint.totals, Totals { keys: 1, conflicts: 0, siblings: 1 });
         assert_eq!((installed.checkpoint.vector, installed.floor), (theirs, VersionVector::new()));

@@ -21,7 +21,7 @@ use super::{KeyStates, Replica};
 use crate::causality::VersionVector;
 
 /// How long this node waits before it offers its state again to a peer that did not take a chunk.
-pub(super) const STATE_AGAIN_MS: u64 = 1_000;
+pub(super) const TRANSFER_RETRY_MS: u64 = 1_000;
 
 impl Replica {
     /// The log no longer contains the ops that `floor` includes.
@@ -40,7 +40,7 @@ impl Replica {
     ) {
         self.answered(now, id, &[], answer, effects);
         if let Some(link) = self.links.get_mut(id.0).filter(|_| !taken) {
-            link.state_at = MonoMs(now.mono.0 + STATE_AGAIN_MS);
+            link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
     }
 
@@ -64,12 +64,12 @@ impl Replica {
         (self.staged_totals, self.applied_totals) = (checkpoint.totals, checkpoint.totals);
         (self.ancestry, self.floor) = (Arc::new(ancestry), floor);
         self.installations += 1;
-        self.look_again(states, effects);
+        self.retry_buffered_ops(states, effects);
         self.touch_all_links();
     }
 
     /// Examines all buffered ops again: the new state may include them or make them deliverable.
-    fn look_again(&mut self, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
+    fn retry_buffered_ops(&mut self, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         for received in self.buffer.take_all() {
             let ReceivedOp { op, .. } = &received;
             if self.ancestry.covers(&self.staged, op.dot) {

@@ -1,11 +1,11 @@
 //! One replica with many peers, which the test plays: how often the replica asks each for a statement.
 
 use super::super::*;
-use super::faults::{Lone, op, statement};
+use super::faults::{SingleReplica, op, statement};
 
 /// A node of a large cluster. Its peers answer at once.
 struct Crowd {
-    lone: Lone,
+    single: SingleReplica,
     peers: Vec<Peer>,
 }
 
@@ -22,9 +22,9 @@ struct Peer {
 impl Crowd {
     fn of(peers: usize) -> Self {
         let nodes = (1..=peers as u32).map(|node| Some(NodeId(node))).collect();
-        let lone = Lone::with(ReplicaOptions::new("test", NodeId(0), nodes));
+        let single = SingleReplica::with(ReplicaOptions::new("test", NodeId(0), nodes));
         let peer = Peer { answers: true, holds: Vec::new(), statements: 0, asked: 0, offered: 0 };
-        let mut crowd = Self { lone, peers: vec![peer; peers] };
+        let mut crowd = Self { single, peers: vec![peer; peers] };
         (0..peers).for_each(|link| drop(crowd.answer(LinkId(link))));
         crowd
     }
@@ -36,7 +36,7 @@ impl Crowd {
         let receiver = statement(NodeId(link.0 as u32 + 1), 7, peer.statements, &peer.holds);
         let answer =
             PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None };
-        self.lone.feed(match peer.answers {
+        self.single.feed(match peer.answers {
             true => Input::Answered { link, carried: Vec::new(), answer },
             false => Input::SendFailed { link, rejection: None },
         })
@@ -44,7 +44,7 @@ impl Crowd {
 
     /// Lets time pass, then feeds a tick. Returns whether the replica sent anything.
     fn tick(&mut self, ms: u64) -> bool {
-        let mut effects = self.lone.after(ms).feed(Input::Tick);
+        let mut effects = self.single.after(ms).feed(Input::Tick);
         let sends = !effects.is_empty();
         while let Some(effect) = effects.pop() {
             if let Effect::Send(SendOrder { link, probe, .. }) = effect {
@@ -79,7 +79,7 @@ fn what_an_idle_node_sends_does_not_grow_with_the_number_of_its_peers() {
 #[test]
 fn a_peer_that_gets_nothing_is_found_soon_however_many_there_are() {
     let mut crowd = Crowd::of(40);
-    crowd.lone.takes(op(of_another_node(1), &[]));
+    crowd.single.takes(op(of_another_node(1), &[]));
     crowd.peers[1..].iter_mut().for_each(|peer| peer.holds.push(of_another_node(1)));
     // The first statement shows that ops are missing. Half a second later, the next shows that none arrived.
     crowd.asked_in(2_500 + 500);
@@ -93,7 +93,7 @@ fn a_peer_that_gets_on_is_not_asked_more_often_because_it_lags() {
     let mut crowd = Crowd::of(40);
     let mut asked = 0;
     for counter in 1..=100 {
-        crowd.lone.takes(op(of_another_node(counter), &[]));
+        crowd.single.takes(op(of_another_node(counter), &[]));
         let holds: Vec<Dot> = (1..counter).last().map(of_another_node).into_iter().collect();
         crowd.peers.iter_mut().for_each(|peer| peer.holds.clone_from(&holds));
         asked += crowd.asked_in(100).iter().sum::<u64>();
@@ -116,8 +116,8 @@ fn peers_that_do_not_answer_have_no_turn() {
 fn time_alone_changes_nothing_before_the_replica_is_due() {
     let mut crowd = Crowd::of(3);
     for _ in 0..20_000 {
-        crowd.peers[2].answers = crowd.lone.now_ms % 3_000 < 2_000;
-        let due = crowd.lone.replica.due().unwrap();
-        assert_eq!(crowd.tick(1), due.0 <= crowd.lone.now_ms, "at {} ms", crowd.lone.now_ms);
+        crowd.peers[2].answers = crowd.single.now_ms % 3_000 < 2_000;
+        let due = crowd.single.replica.due().unwrap();
+        assert_eq!(crowd.tick(1), due.0 <= crowd.single.now_ms, "at {} ms", crowd.single.now_ms);
     }
 }

@@ -1,6 +1,6 @@
 //! A node whose stored keys are damaged gets the state of a healthy node.
 
-use super::faults::{Lone, statement};
+use super::faults::{SingleReplica, statement};
 use crate::causality::NodeId;
 use crate::replica::{Effect, Input, LinkId, PushAnswer, Replaces, RequestId, SendOrder, Statement, TICK_MS, Write};
 
@@ -20,8 +20,8 @@ fn wants(number: u64) -> Statement {
 
 #[test]
 fn a_peer_that_wants_a_state_gets_it_though_it_lacks_nothing_and_until_it_does_not_any_more() {
-    let mut lone = Lone::new(Some(PEER));
-    let effects = lone.answered(Vec::new(), wants(1), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    let effects = single.answered(Vec::new(), wants(1), Vec::new());
     assert!(sent(&effects).is_some_and(|send| send.state && !send.probe), "{effects:?}");
     let answered = |number, taken, wants_state| {
         let receiver = Statement { wants_state, ..wants(number) };
@@ -29,50 +29,50 @@ fn a_peer_that_wants_a_state_gets_it_though_it_lacks_nothing_and_until_it_does_n
         let answer = PushAnswer { receiver, implied, missing, redundant: 0, duplicate_ms: None };
         Input::ChunkAnswered { link: LinkId(0), answer, taken }
     };
-    let effects = lone.feed(answered(2, true, true));
+    let effects = single.feed(answered(2, true, true));
     assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
     // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
-    assert!(sent(&lone.feed(answered(3, false, true))).is_none());
+    assert!(sent(&single.feed(answered(3, false, true))).is_none());
     let write = Write { entries: vec![("k".into(), None)], replaces: Replaces::Held, trace: None, once: None };
-    drop(lone.feed(Input::Write { request: RequestId(0), write }));
-    let effects = lone.feed(Input::Persisted { through: 1 });
+    drop(single.feed(Input::Write { request: RequestId(0), write }));
+    let effects = single.feed(Input::Persisted { through: 1 });
     let send = sent(&effects).expect("there is an op to send");
     assert!(!send.state && send.ops.len() == 1, "{send:?}");
     let had = send.ops[0].origin.dot(1);
     let has = |number| Statement { wants_state: true, ..statement(PEER, 7, number, &[had]) };
-    assert!(sent(&lone.answered(vec![had], has(4), Vec::new())).is_none(), "it is left in peace");
-    lone.after(1_000 + TICK_MS);
-    let effects = lone.feed(Input::Tick);
+    assert!(sent(&single.answered(vec![had], has(4), Vec::new())).is_none(), "it is left in peace");
+    single.after(1_000 + TICK_MS);
+    let effects = single.feed(Input::Tick);
     assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
-    let effects = lone.feed(answered(6, true, false));
+    let effects = single.feed(answered(6, true, false));
     assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
 }
 
 #[test]
 fn a_damaged_node_says_so_and_sends_no_state() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.feed(Input::WantsState(true)));
-    let effects = lone.answered(Vec::new(), wants(1), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.feed(Input::WantsState(true)));
+    let effects = single.answered(Vec::new(), wants(1), Vec::new());
     assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
-    lone.after(600);
-    let effects = lone.feed(Input::Tick);
+    single.after(600);
+    let effects = single.feed(Input::Tick);
     assert!(sent(&effects).is_some_and(|send| send.push.sender.wants_state && !send.state), "{effects:?}");
-    drop(lone.feed(Input::WantsState(false)));
-    let effects = lone.answered(Vec::new(), wants(2), Vec::new());
+    drop(single.feed(Input::WantsState(false)));
+    let effects = single.answered(Vec::new(), wants(2), Vec::new());
     assert!(sent(&effects).is_some_and(|send| send.state && !send.push.sender.wants_state), "{effects:?}");
 }
 
 /// The peer answers digests, so it is not away. Without a pause, it would get chunks as fast as it refuses them.
 #[test]
 fn a_peer_that_does_not_take_a_state_is_offered_it_again_after_a_while() {
-    let mut lone = Lone::new(Some(PEER));
-    let effects = lone.answered(Vec::new(), wants(1), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    let effects = single.answered(Vec::new(), wants(1), Vec::new());
     assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
-    let effects = lone.feed(Input::SendFailed { link: LinkId(0), rejection: None });
+    let effects = single.feed(Input::SendFailed { link: LinkId(0), rejection: None });
     assert!(sent(&effects).is_some_and(|send| send.probe), "{effects:?}");
-    let effects = lone.answered(Vec::new(), wants(2), Vec::new());
+    let effects = single.answered(Vec::new(), wants(2), Vec::new());
     assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
-    lone.after(1_000 + TICK_MS);
-    let effects = lone.feed(Input::Tick);
+    single.after(1_000 + TICK_MS);
+    let effects = single.feed(Input::Tick);
     assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
 }

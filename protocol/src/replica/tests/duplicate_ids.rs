@@ -15,7 +15,7 @@ fn pass(world: &mut World, ms: u64) {
         for id in 0..world.nodes.len() {
             world.persist(id);
         }
-        if world.letters.is_empty() {
+        if world.messages.is_empty() {
             world.tick(TICK_MS);
         } else {
             world.deliver(0);
@@ -54,10 +54,10 @@ fn a_copied_disk_started_twice_is_told_to_all_and_the_writes_of_both_are_kept() 
     let mut world = World::new(3, |_| ());
     write(&mut world, 0, "before", "0");
     world.settle();
-    let twin = world.start_twin(0);
+    let duplicate = world.start_duplicate(0);
     write(&mut world, 0, "a", "of the node");
-    write(&mut world, twin, "a", "of the copy");
-    write(&mut world, twin, "b", "of the copy");
+    write(&mut world, duplicate, "a", "of the copy");
+    write(&mut world, duplicate, "b", "of the copy");
     pass(&mut world, 5_000);
     for node in 0..4 {
         assert_eq!(duplicate_ids(&world, node), [0], "as node {node} knows it");
@@ -73,7 +73,7 @@ fn a_copied_disk_started_twice_is_told_to_all_and_the_writes_of_both_are_kept() 
     pass(&mut world, 2 * PROOF_MS);
     assert_eq!(said(&mut world), BTreeSet::new());
     for peer in 0..3 {
-        world.cut.extend([(twin, peer), (peer, twin)]);
+        world.cut.extend([(duplicate, peer), (peer, duplicate)]);
     }
     pass(&mut world, PROOF_MS - 5_000);
     assert_eq!(duplicate_ids(&world, 0), [0], "the copy lived a moment ago");
@@ -85,10 +85,10 @@ fn a_copied_disk_started_twice_is_told_to_all_and_the_writes_of_both_are_kept() 
 #[test]
 fn one_node_that_hears_both_is_enough() {
     let mut world = World::new(3, |_| ());
-    let twin = world.start_twin(0);
-    world.cut.extend([(0, 1), (1, 0), (1, 2), (2, 1), (twin, 1), (1, twin)]);
+    let duplicate = world.start_duplicate(0);
+    world.cut.extend([(0, 1), (1, 0), (1, 2), (2, 1), (duplicate, 1), (1, duplicate)]);
     pass(&mut world, 5_000);
-    assert_eq!([0, 1, 2, twin].map(|node| duplicate_ids(&world, node)), [vec![0], vec![], vec![0], vec![0]]);
+    assert_eq!([0, 1, 2, duplicate].map(|node| duplicate_ids(&world, node)), [vec![0], vec![], vec![0], vec![0]]);
 }
 
 /// The address of a peer leads to a process with this node's id. This node learns it from the first answer, the other
@@ -114,7 +114,7 @@ fn who_finds_its_own_id_at_the_address_of_a_peer_knows_and_so_does_the_other() {
 }
 
 #[test]
-fn who_answers_itself_has_no_twin() {
+fn a_node_that_reaches_itself_is_no_duplicate() {
     let options = ReplicaOptions::new("test", NodeId(0), vec![None]);
     let mut replica = Replica::new(options, seed(1), Recovered::default());
     let mut push = send(replica.handle(at(1_000), Input::Tick, &no_keys()));
@@ -227,8 +227,8 @@ impl Restarts {
                 let answer = self.arrive(push);
                 assert_eq!(answer.duplicate_ms, None);
                 let echo = Echo { boot: answer.receiver.boot, number: answer.receiver.number };
-                let is_news = self.echo.is_none_or(|known| known.boot != echo.boot || known.number < echo.number);
-                if of_present && answered && is_news {
+                let is_newer = self.echo.is_none_or(|known| known.boot != echo.boot || known.number < echo.number);
+                if of_present && answered && is_newer {
                     self.echo = Some(echo);
                 }
             }
@@ -275,9 +275,9 @@ fn a_first_push_that_comes_after_its_run_has_ended_proves_nothing() {
 #[test]
 fn who_starts_again_is_told_anew() {
     let mut world = World::new(3, |_| ());
-    let twin = world.start_twin(0);
+    let duplicate = world.start_duplicate(0);
     pass(&mut world, 3_000);
-    for again in [twin, 0, 1, 2] {
+    for again in [duplicate, 0, 1, 2] {
         world.restart(again);
         pass(&mut world, 3_000);
         assert!((0..4).all(|node| duplicate_ids(&world, node) == [0]), "after a restart of {again}");

@@ -7,13 +7,13 @@ use crate::causality::WallMs;
 const PEER: NodeId = NodeId(1);
 
 /// A replica of node 0 with one peer, on an empty store.
-pub(super) struct Lone {
+pub(super) struct SingleReplica {
     pub(super) replica: Replica,
     pub(super) now_ms: u64,
     position: u64,
 }
 
-impl Lone {
+impl SingleReplica {
     pub(super) fn new(peer: Option<NodeId>) -> Self {
         Self::with(ReplicaOptions::new("test", NodeId(0), vec![peer]))
     }
@@ -21,9 +21,9 @@ impl Lone {
     pub(super) fn with(options: ReplicaOptions) -> Self {
         let peers = options.peers.len();
         let replica = Replica::new(options, Seed { boot: 1, random: 1 }, Recovered::default());
-        let mut lone = Self { replica, now_ms: 1_000, position: 0 };
-        assert_eq!(lone.feed(Input::Tick).len(), peers, "the first digests");
-        lone
+        let mut single = Self { replica, now_ms: 1_000, position: 0 };
+        assert_eq!(single.feed(Input::Tick).len(), peers, "the first digests");
+        single
     }
 
     pub(super) fn feed(&mut self, input: Input) -> Vec<Effect> {
@@ -107,12 +107,12 @@ fn a_peer_that_refuses_ops_and_answers_digests_is_not_tried_without_a_pause() {
     world.write(0, &[("k", Some("v"))], Replaces::Held);
     world.persist(0);
     world.tick(600);
-    let mut letters = 0;
-    while letters < 100 && !world.letters.is_empty() {
+    let mut messages = 0;
+    while messages < 100 && !world.messages.is_empty() {
         world.deliver(0);
-        letters += 1;
+        messages += 1;
     }
-    assert!(letters < 20, "{letters} messages, and no time passed");
+    assert!(messages < 20, "{messages} messages, and no time passed");
     let before = world.effects.len();
     for _ in 0..40 {
         world.tick(TICK_MS);
@@ -125,86 +125,86 @@ fn a_peer_that_refuses_ops_and_answers_digests_is_not_tried_without_a_pause() {
 /// The shell found none of the ops that it should send.
 #[test]
 fn ops_that_the_log_does_not_give_are_not_asked_for_without_a_pause() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    lone.write();
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    single.write();
     let tries = (2..50)
-        .take_while(|number| sends_ops(&lone.answered(Vec::new(), statement(PEER, 7, *number, &[]), Vec::new())));
+        .take_while(|number| sends_ops(&single.answered(Vec::new(), statement(PEER, 7, *number, &[]), Vec::new())));
     assert!(tries.count() < 5);
 }
 
 /// Two processes with one node id: the one at the peer's address answers, the other only pushes.
 #[test]
 fn a_copy_of_a_peer_that_pushes_does_not_hide_the_one_that_answers() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
     let copied = Origin::new(PEER, Incarnation(9));
-    drop(lone.heard(statement(PEER, 8, 1, &[]), Vec::new()));
-    drop(lone.heard(statement(PEER, 8, 2, &[copied.dot(1)]), vec![op_of(copied)]));
-    drop(lone.persist());
-    let own = lone.write();
-    drop(lone.answered(vec![own], statement(PEER, 7, 2, &[own]), Vec::new()));
-    let lacks = lone.lacks();
+    drop(single.heard(statement(PEER, 8, 1, &[]), Vec::new()));
+    drop(single.heard(statement(PEER, 8, 2, &[copied.dot(1)]), vec![op_of(copied)]));
+    drop(single.persist());
+    let own = single.write();
+    drop(single.answered(vec![own], statement(PEER, 7, 2, &[own]), Vec::new()));
+    let lacks = single.lacks();
     assert_eq!(lacks, [OpRange { origin: copied, first: 1, last: 1 }], "what the one at the address lacks");
 }
 
 /// Peers hold an incarnation of this node that it doesn't know, because its disk is an older copy.
 #[test]
 fn a_push_of_a_peer_does_not_undo_what_its_answer_said_is_implied() {
-    let mut lone = Lone::new(Some(PEER));
-    let own = lone.write();
+    let mut single = SingleReplica::new(Some(PEER));
+    let own = single.write();
     let unknown = Origin::new(NodeId(0), Incarnation(9)).dot(1);
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[unknown]), vec![own]));
-    assert_eq!(lone.lacks(), []);
-    drop(lone.heard(statement(PEER, 7, 2, &[unknown]), Vec::new()));
-    assert_eq!(lone.lacks(), [], "it had it, so it has it");
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[unknown]), vec![own]));
+    assert_eq!(single.lacks(), []);
+    drop(single.heard(statement(PEER, 7, 2, &[unknown]), Vec::new()));
+    assert_eq!(single.lacks(), [], "it had it, so it has it");
 }
 
 /// Only the address of the peer is configured, and another node has it now.
 #[test]
 fn how_long_one_node_lagged_says_nothing_about_the_next_at_its_address() {
-    let mut lone = Lone::new(None);
+    let mut single = SingleReplica::new(None);
     let other = Origin::new(NodeId(5), Incarnation(9));
-    drop(lone.heard(statement(NodeId(5), 3, 1, &[other.dot(1)]), vec![op_of(other)]));
-    drop(lone.persist());
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    lone.after(600);
+    drop(single.heard(statement(NodeId(5), 3, 1, &[other.dot(1)]), vec![op_of(other)]));
+    drop(single.persist());
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    single.after(600);
     let rejection = Some(Rejection::Misdirected { actual: NodeId(2) });
-    drop(lone.feed(Input::SendFailed { link: LinkId(0), rejection }));
-    let effects = lone.answered(Vec::new(), statement(NodeId(2), 8, 1, &[]), Vec::new());
+    drop(single.feed(Input::SendFailed { link: LinkId(0), rejection }));
+    let effects = single.answered(Vec::new(), statement(NodeId(2), 8, 1, &[]), Vec::new());
     assert!(!sends_ops(&effects), "forwarded at the first statement");
 }
 
 /// The peer took an op but can't deliver it yet, so its statement does not include the op.
 #[test]
 fn what_a_peer_took_is_not_sent_again_while_it_may_wait_there() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let own = lone.write();
-    let effects = lone.answered(vec![own], statement(PEER, 7, 2, &[]), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let own = single.write();
+    let effects = single.answered(vec![own], statement(PEER, 7, 2, &[]), Vec::new());
     assert!(!sends_ops(&effects), "sent again at once");
-    let digest = lone.after(500).feed(Input::Tick);
+    let digest = single.after(500).feed(Input::Tick);
     assert!(digest.len() == 1 && !sends_ops(&digest), "{digest:?}");
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 3, &[]), Vec::new()));
-    drop(lone.after(500).feed(Input::Tick));
-    let effects = lone.answered(Vec::new(), statement(PEER, 7, 4, &[]), Vec::new());
+    drop(single.answered(Vec::new(), statement(PEER, 7, 3, &[]), Vec::new()));
+    drop(single.after(500).feed(Input::Tick));
+    let effects = single.answered(Vec::new(), statement(PEER, 7, 4, &[]), Vec::new());
     assert!(sends_ops(&effects), "after a second it may be lost there");
 }
 
 /// On the peer, the op waits for another node's op, perhaps for long.
 #[test]
 fn what_a_peer_took_and_cannot_deliver_is_sent_again_once_a_second() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let own = lone.write();
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let own = single.write();
     let mut number = 1;
     let mut pushes = 0;
     for _ in 0..100 {
-        drop(lone.after(50).feed(Input::Tick));
+        drop(single.after(50).feed(Input::Tick));
         // If an answer causes another push, the peer answers that at once, too.
         for _ in 0..20 {
             number += 1;
-            if !sends_ops(&lone.answered(vec![own], statement(PEER, 7, number, &[]), Vec::new())) {
+            if !sends_ops(&single.answered(vec![own], statement(PEER, 7, number, &[]), Vec::new())) {
                 break;
             }
             pushes += 1;
@@ -217,17 +217,17 @@ fn what_a_peer_took_and_cannot_deliver_is_sent_again_once_a_second() {
 #[test]
 fn a_peer_that_had_a_forwarded_op_before_gets_no_more_of_its_origin_at_once() {
     for (redundant, goes_on) in [(0, true), (1, false)] {
-        let mut lone = Lone::new(Some(PEER));
+        let mut single = SingleReplica::new(Some(PEER));
         let other = Origin::new(NodeId(5), Incarnation(9));
-        lone.takes(op(other.dot(1), &[]));
-        drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-        drop(lone.after(600).feed(Input::Tick));
-        let forwards = lone.answered(Vec::new(), statement(PEER, 7, 2, &[]), Vec::new());
+        single.takes(op(other.dot(1), &[]));
+        drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+        drop(single.after(600).feed(Input::Tick));
+        let forwards = single.answered(Vec::new(), statement(PEER, 7, 2, &[]), Vec::new());
         assert!(sends_ops(&forwards), "the direct way is cut");
-        lone.takes(op(other.dot(2), &[]));
+        single.takes(op(other.dot(2), &[]));
         let receiver = statement(PEER, 7, 3, &[other.dot(1)]);
         let answer = PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant, duplicate_ms: None };
-        let effects = lone.feed(Input::Answered { link: LinkId(0), carried: vec![other.dot(1)], answer });
+        let effects = single.feed(Input::Answered { link: LinkId(0), carried: vec![other.dot(1)], answer });
         assert_eq!(sends_ops(&effects), goes_on, "{redundant} of the ops were there before");
     }
 }
@@ -235,9 +235,9 @@ fn a_peer_that_had_a_forwarded_op_before_gets_no_more_of_its_origin_at_once() {
 /// This node keeps sending its own ops, even if another node brought one of them first.
 #[test]
 fn a_redundant_op_of_this_node_does_not_make_it_forget_what_lags() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let own = lone.write();
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let own = single.write();
     let answer = |number| PushAnswer {
         receiver: statement(PEER, 7, number, &[]),
         implied: Vec::new(),
@@ -245,40 +245,40 @@ fn a_redundant_op_of_this_node_does_not_make_it_forget_what_lags() {
         redundant: 1,
         duplicate_ms: None,
     };
-    drop(lone.feed(Input::Answered { link: LinkId(0), carried: vec![own], answer: answer(2) }));
-    drop(lone.after(600).feed(Input::Tick));
-    drop(lone.feed(Input::Answered { link: LinkId(0), carried: vec![own], answer: answer(3) }));
-    drop(lone.after(600).feed(Input::Tick));
-    let effects = lone.feed(Input::Answered { link: LinkId(0), carried: Vec::new(), answer: answer(4) });
+    drop(single.feed(Input::Answered { link: LinkId(0), carried: vec![own], answer: answer(2) }));
+    drop(single.after(600).feed(Input::Tick));
+    drop(single.feed(Input::Answered { link: LinkId(0), carried: vec![own], answer: answer(3) }));
+    drop(single.after(600).feed(Input::Tick));
+    let effects = single.feed(Input::Answered { link: LinkId(0), carried: Vec::new(), answer: answer(4) });
     assert!(sends_ops(&effects), "it lags since more than a second");
 }
 
 /// The peer answers but takes no ops. Then it sends a push itself.
 #[test]
 fn a_peer_that_refuses_ops_is_not_tried_sooner_because_it_was_heard() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    lone.write();
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    single.write();
     let mut number = 2;
     let mut tries = 0;
-    while sends_ops(&lone.answered(Vec::new(), statement(PEER, 7, number, &[]), Vec::new())) {
+    while sends_ops(&single.answered(Vec::new(), statement(PEER, 7, number, &[]), Vec::new())) {
         (number, tries) = (number + 1, tries + 1);
         assert!(tries < 10, "no pause");
     }
-    let effects = lone.heard(statement(PEER, 7, number + 1, &[]), Vec::new());
+    let effects = single.heard(statement(PEER, 7, number + 1, &[]), Vec::new());
     assert!(!sends_ops(&effects), "what it says did not end the pause");
 }
 
 /// A peer that lost the answer pushes an op again while the op waits in the delivery buffer.
 #[test]
 fn an_op_that_waits_is_not_taken_twice() {
-    let mut lone = Lone::new(Some(PEER));
+    let mut single = SingleReplica::new(Some(PEER));
     let other = Origin::new(PEER, Incarnation(9));
     let second = Arc::new(op(other.dot(2), &[]));
-    assert_eq!(lone.replica.view().waiting_ops, 0);
-    drop(lone.heard(statement(PEER, 7, 1, &[]), vec![second.clone()]));
-    drop(lone.heard(statement(PEER, 7, 2, &[]), vec![second]));
-    let view = lone.replica.view();
+    assert_eq!(single.replica.view().waiting_ops, 0);
+    drop(single.heard(statement(PEER, 7, 1, &[]), vec![second.clone()]));
+    drop(single.heard(statement(PEER, 7, 2, &[]), vec![second]));
+    let view = single.replica.view();
     assert_eq!((view.waiting_ops, view.redundant_ops), (1, 1));
 }
 
@@ -287,9 +287,9 @@ fn an_op_that_waits_is_not_taken_twice() {
 fn an_answer_names_sixteen_missing_ops_at_most() {
     let mut options = ReplicaOptions::new("test", NodeId(0), vec![Some(PEER)]);
     options.max_waiting_ops = 0;
-    let mut lone = Lone::with(options);
+    let mut single = SingleReplica::with(options);
     let ops = (0..40).map(|life| Arc::new(op(Origin::new(PEER, Incarnation(life)).dot(2), &[])));
-    let effects = lone.heard(statement(PEER, 7, 1, &[]), ops.collect());
+    let effects = single.heard(statement(PEER, 7, 1, &[]), ops.collect());
     let missing = effects.into_iter().find_map(|effect| match effect {
         Effect::Pushed { outcome: Ok(answer), .. } => Some(answer.missing.len()),
         _ => None,
@@ -300,14 +300,14 @@ fn an_answer_names_sixteen_missing_ops_at_most() {
 /// The peer reports an incarnation as implied. This node does not know which op implies it.
 #[test]
 fn what_is_implied_at_a_peer_implies_its_parents_there() {
-    let mut lone = Lone::new(Some(PEER));
+    let mut single = SingleReplica::new(Some(PEER));
     let lives = [1, 2, 3].map(|life| Origin::new(NodeId(5), Incarnation(life)).dot(1));
-    lone.takes(op(lives[0], &[]));
-    lone.takes(op(lives[1], &[lives[0]]));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    assert_eq!(lone.lacks().len(), 2);
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 2, &[lives[2]]), vec![lives[1]]));
-    assert_eq!(lone.lacks(), []);
+    single.takes(op(lives[0], &[]));
+    single.takes(op(lives[1], &[lives[0]]));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    assert_eq!(single.lacks().len(), 2);
+    drop(single.answered(Vec::new(), statement(PEER, 7, 2, &[lives[2]]), vec![lives[1]]));
+    assert_eq!(single.lacks(), []);
 }
 
 /// The first pushes of a restarted peer name an unknown incarnation. Only its answers tell what that implies.
@@ -315,17 +315,17 @@ fn what_is_implied_at_a_peer_implies_its_parents_there() {
 fn a_peer_that_was_restarted_is_sent_its_earlier_lives_only_once_it_says_that_it_lacks_them() {
     let lives = [1, 2, 3].map(|life| Origin::new(PEER, Incarnation(life)).dot(1));
     for (implied, lacks) in [(vec![lives[1]], false), (vec![], true)] {
-        let mut lone = Lone::new(Some(PEER));
-        drop(lone.answered(Vec::new(), statement(PEER, 3, 0, &[]), Vec::new()));
-        lone.takes(op(lives[0], &[]));
-        drop(lone.heard(statement(PEER, 3, 2, &[lives[1]]), vec![Arc::new(op(lives[1], &[lives[0]]))]));
-        drop(lone.persist());
-        drop(lone.heard(statement(PEER, 8, 1, &[lives[2]]), Vec::new()));
-        let effects = lone.after(600).heard(statement(PEER, 8, 2, &[lives[2]]), Vec::new());
+        let mut single = SingleReplica::new(Some(PEER));
+        drop(single.answered(Vec::new(), statement(PEER, 3, 0, &[]), Vec::new()));
+        single.takes(op(lives[0], &[]));
+        drop(single.heard(statement(PEER, 3, 2, &[lives[1]]), vec![Arc::new(op(lives[1], &[lives[0]]))]));
+        drop(single.persist());
+        drop(single.heard(statement(PEER, 8, 1, &[lives[2]]), Vec::new()));
+        let effects = single.after(600).heard(statement(PEER, 8, 2, &[lives[2]]), Vec::new());
         let asks = effects.iter().any(|effect| matches!(effect, Effect::Send(send) if send.ops.is_empty()));
         assert!(asks, "what it has is asked for, and nothing is sent: {effects:?}");
-        drop(lone.answered(Vec::new(), statement(PEER, 8, 3, &[lives[2]]), implied.clone()));
-        let effects = lone.after(600).answered(Vec::new(), statement(PEER, 8, 4, &[lives[2]]), implied);
+        drop(single.answered(Vec::new(), statement(PEER, 8, 3, &[lives[2]]), implied.clone()));
+        let effects = single.after(600).answered(Vec::new(), statement(PEER, 8, 4, &[lives[2]]), implied);
         assert_eq!(sends_ops(&effects), lacks, "{effects:?}");
     }
 }
@@ -333,28 +333,28 @@ fn a_peer_that_was_restarted_is_sent_its_earlier_lives_only_once_it_says_that_it
 /// A late copy of a push repeats a known statement. That does not show a lack of progress.
 #[test]
 fn a_statement_heard_again_shows_no_lack_of_progress() {
-    let mut lone = Lone::new(Some(PEER));
-    lone.takes(op(Origin::new(NodeId(5), Incarnation(9)).dot(1), &[]));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let again = lone.after(600).heard(statement(PEER, 7, 1, &[]), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    single.takes(op(Origin::new(NodeId(5), Incarnation(9)).dot(1), &[]));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let again = single.after(600).heard(statement(PEER, 7, 1, &[]), Vec::new());
     assert!(!sends_ops(&again));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let effects = lone.answered(Vec::new(), statement(PEER, 7, 2, &[]), Vec::new());
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let effects = single.answered(Vec::new(), statement(PEER, 7, 2, &[]), Vec::new());
     assert!(sends_ops(&effects), "half a second, and nothing moved");
 }
 
 /// The restart emptied the peer's delivery buffer.
 #[test]
 fn a_peer_that_restarted_gets_what_it_took_before_at_once() {
-    let mut lone = Lone::new(Some(PEER));
-    drop(lone.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
-    let own = lone.write();
-    drop(lone.answered(vec![own], statement(PEER, 7, 2, &[]), Vec::new()));
-    drop(lone.after(500).feed(Input::Tick));
-    let effects = lone.answered(Vec::new(), statement(PEER, 8, 1, &[]), Vec::new());
+    let mut single = SingleReplica::new(Some(PEER));
+    drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+    let own = single.write();
+    drop(single.answered(vec![own], statement(PEER, 7, 2, &[]), Vec::new()));
+    drop(single.after(500).feed(Input::Tick));
+    let effects = single.answered(Vec::new(), statement(PEER, 8, 1, &[]), Vec::new());
     assert!(sends_ops(&effects));
-    drop(lone.heard(statement(PEER, 7, 3, &[own]), Vec::new()));
-    assert_eq!(lone.lacks().len(), 1, "a push from before the restart says nothing of now");
+    drop(single.heard(statement(PEER, 7, 3, &[own]), Vec::new()));
+    assert_eq!(single.lacks().len(), 1, "a push from before the restart says nothing of now");
 }
 
 /// Nodes 0, 2, 3 and 4 could forward to node 1, except the one that is the op's origin. This is node 3.
@@ -362,11 +362,11 @@ fn a_peer_that_restarted_gets_what_it_took_before_at_once() {
 fn each_node_waits_a_little_longer_than_the_next_lower_before_it_forwards() {
     let others = [1, 0, 2, 4].map(|node| Some(NodeId(node)));
     for (ms, forwards) in [(599, false), (600, true)] {
-        let mut lone = Lone::with(ReplicaOptions::new("test", NodeId(3), others.to_vec()));
-        lone.takes(op(Origin::new(NodeId(4), Incarnation(9)).dot(1), &[]));
-        drop(lone.answered(Vec::new(), statement(NodeId(1), 7, 1, &[]), Vec::new()));
-        drop(lone.after(ms).feed(Input::Tick));
-        let effects = lone.answered(Vec::new(), statement(NodeId(1), 7, 2, &[]), Vec::new());
+        let mut single = SingleReplica::with(ReplicaOptions::new("test", NodeId(3), others.to_vec()));
+        single.takes(op(Origin::new(NodeId(4), Incarnation(9)).dot(1), &[]));
+        drop(single.answered(Vec::new(), statement(NodeId(1), 7, 1, &[]), Vec::new()));
+        drop(single.after(ms).feed(Input::Tick));
+        let effects = single.answered(Vec::new(), statement(NodeId(1), 7, 2, &[]), Vec::new());
         assert_eq!(sends_ops(&effects), forwards, "after {ms} ms");
     }
 }
@@ -391,25 +391,25 @@ fn a_peer_that_would_have_to_understand_more_than_it_does_is_known() {
     };
     let options = ReplicaOptions::new("test", NodeId(0), vec![Some(PEER)]);
     let replica = Replica::new(options, Seed { boot: 1, random: 1 }, recovered);
-    let mut lone = Lone { replica, now_ms: 1_000, position: 9 };
-    drop(lone.feed(Input::Tick));
-    let not_understood = |lone: &Lone| {
-        let view = lone.replica.view();
+    let mut single = SingleReplica { replica, now_ms: 1_000, position: 9 };
+    drop(single.feed(Input::Tick));
+    let not_understood = |single: &SingleReplica| {
+        let view = single.replica.view();
         view.not_understood(&view.links[0], &view.lacks(&view.links[0]))
     };
-    assert_eq!(not_understood(&lone), None, "nothing is known of it yet");
+    assert_eq!(not_understood(&single), None, "nothing is known of it yet");
     let mut number = 0;
-    let mut says = |lone: &mut Lone, protocol, has: u64| {
+    let mut says = |single: &mut SingleReplica, protocol, has: u64| {
         number += 1;
         let dots: Vec<Dot> = (has > 0).then(|| own.dot(has)).into_iter().collect();
-        drop(lone.answered(Vec::new(), Statement { protocol, ..statement(PEER, 2, number, &dots) }, Vec::new()));
+        drop(single.answered(Vec::new(), Statement { protocol, ..statement(PEER, 2, number, &dots) }, Vec::new()));
     };
-    says(&mut lone, Protocol::OWN, 0);
-    assert_eq!(not_understood(&lone), None);
-    assert_eq!(lone.replica.view().links[0].protocol, Some(Protocol::OWN));
-    says(&mut lone, Protocol::UNSAID, 3);
-    assert_eq!(not_understood(&lone), Some(Feature::StateTransfer));
-    assert_eq!(lone.replica.view().links[0].protocol, Some(Protocol::UNSAID));
-    says(&mut lone, Protocol::UNSAID, 4);
-    assert_eq!(not_understood(&lone), None, "the log has all that it lacks");
+    says(&mut single, Protocol::OWN, 0);
+    assert_eq!(not_understood(&single), None);
+    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::OWN));
+    says(&mut single, Protocol::UNSAID, 3);
+    assert_eq!(not_understood(&single), Some(Feature::StateTransfer));
+    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::UNSAID));
+    says(&mut single, Protocol::UNSAID, 4);
+    assert_eq!(not_understood(&single), None, "the log has all that it lacks");
 }

@@ -63,7 +63,7 @@ fn play(world: &mut World, steps: &[Step]) {
             Step::Write { node, key } => world.write(node, &[(KEYS[key], Some(&value))], Replaces::Held),
             Step::Persist { node } => world.persist(node),
             Step::Deliver { pick } => {
-                let pick = pick % world.letters.len().max(1);
+                let pick = pick % world.messages.len().max(1);
                 world.deliver(pick);
             }
             Step::Cut { from, to } => {
@@ -148,7 +148,7 @@ fn in_a_healthy_mesh_ops_arrive_once() {
     world.settle();
     let mut random = SplitMix64(7);
     for _ in 0..2_000 {
-        let under_way = world.letters.len();
+        let under_way = world.messages.len();
         (0..under_way).for_each(|_| drop(world.deliver(0)));
         for node in 0..5 {
             if random.next().is_multiple_of(8) {
@@ -170,7 +170,7 @@ const MANY: usize = 24;
 
 /// Delivers all messages, and those that they cause.
 fn deliver_all(world: &mut World) {
-    while !world.letters.is_empty() {
+    while !world.messages.is_empty() {
         world.deliver(0);
         (0..MANY).for_each(|node| world.persist(node));
     }

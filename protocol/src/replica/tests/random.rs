@@ -77,7 +77,7 @@ fn play(steps: &[Step]) -> (World, BTreeSet<Dot>) {
             Step::Read { node } => client.read(&world, node),
             Step::Persist { node } => world.persist(node),
             Step::Deliver { pick } => {
-                let pick = pick % world.letters.len().max(1);
+                let pick = pick % world.messages.len().max(1);
                 world.deliver(pick);
             }
             Step::Duplicate { pick } => duplicate(&mut world, pick),
@@ -154,9 +154,9 @@ impl Client {
 
 /// Delivers a copy of a push. Nobody waits for the answer.
 fn duplicate(world: &mut World, pick: usize) {
-    use super::world::Letter;
-    let pushes = world.letters.iter().filter_map(|letter| match letter {
-        Letter::Push { to, push, .. } => Some((*to, push.clone())),
+    use super::world::Message;
+    let pushes = world.messages.iter().filter_map(|message| match message {
+        Message::Push { to, push, .. } => Some((*to, push.clone())),
         _ => None,
     });
     let pushes: Vec<_> = pushes.collect();
@@ -252,8 +252,8 @@ proptest! {
         for key in KEYS {
             let state = |node: usize| (states[node].0.get(key).cloned().unwrap_or_default(), states[node].1.clone());
             let merge = |left: (Siblings, VersionVector), right: (Siblings, VersionVector)| {
-                let merging = StateMerge::new(&left.1, 0, &right.1, ancestry);
-                (merging.merge(&left.0, &right.0), merging.vector().clone())
+                let merge = StateMerge::new(&left.1, 0, &right.1, ancestry);
+                (merge.merge(&left.0, &right.0), merge.vector().clone())
             };
             let dots = |state: &(Siblings, VersionVector)| state.0.iter().map(|sibling| sibling.dot).collect::<BTreeSet<_>>();
             let left = merge(merge(state(0), state(1)), state(2));

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 
 use super::super::*;
-use super::world::{Letter, World};
+use super::world::{Message, World};
 use crate::causality::{CausalContext, Dot};
 
 #[test]
@@ -147,25 +147,25 @@ impl Names {
         text
     }
 
-    fn letter(&mut self, letter: &Letter) -> String {
-        match letter {
-            Letter::Push { from, to, push, .. } if push.ops.is_empty() => {
+    fn message(&mut self, message: &Message) -> String {
+        match message {
+            Message::Push { from, to, push, .. } if push.ops.is_empty() => {
                 format!("n{from} → n{to} digest, holds {}", self.dots(push.sender.vector.entries()))
             }
-            Letter::Push { from, to, push, .. } => {
+            Message::Push { from, to, push, .. } => {
                 let ops: Vec<String> = push.ops.iter().map(|op| self.dot(op.dot)).collect();
                 format!("n{from} → n{to} push {}, holds {}", ops.join(" "), self.dots(push.sender.vector.entries()))
             }
-            Letter::Answer { from, to, outcome: Ok(answer), .. } => {
+            Message::Answer { from, to, outcome: Ok(answer), .. } => {
                 format!("n{from} → n{to} answer, {}", self.answer(answer))
             }
-            Letter::Answer { from, to, outcome: Err(rejection), .. } => {
+            Message::Answer { from, to, outcome: Err(rejection), .. } => {
                 format!("n{from} → n{to} rejection: {rejection}")
             }
-            Letter::State { from, to, push, .. } => {
+            Message::State { from, to, push, .. } => {
                 format!("n{from} → n{to} state, holds {}", self.dots(push.sender.vector.entries()))
             }
-            Letter::ChunkAnswer { from, to, answer, .. } => {
+            Message::ChunkAnswer { from, to, answer, .. } => {
                 format!("n{from} → n{to} answer to state, {}", self.answer(answer))
             }
         }
@@ -189,9 +189,9 @@ impl Runner {
     fn deliver(&mut self, count: usize) -> String {
         let mut text = String::new();
         for _ in 0..count {
-            let Some(next) = self.world().letters.front().cloned() else { break };
+            let Some(next) = self.world().messages.front().cloned() else { break };
             let lost = if self.world().deliver(0).is_none() { " — LOST" } else { "" };
-            writeln!(text, "{}{lost}", self.names.letter(&next)).unwrap();
+            writeln!(text, "{}{lost}", self.names.message(&next)).unwrap();
             text += &self.happened();
         }
         text

@@ -33,7 +33,7 @@ impl KeyStates for BTreeMap<Key, Siblings> {
 
 /// A message between two nodes.
 #[derive(Clone, Debug)]
-pub(super) enum Letter {
+pub(super) enum Message {
     Push {
         from: usize,
         to: usize,
@@ -72,28 +72,28 @@ pub(super) struct State {
     ancestry: Arc<Ancestry>,
 }
 
-impl Letter {
+impl Message {
     pub(super) fn ends(&self) -> (usize, usize) {
         match self {
-            Letter::Push { from, to, .. }
-            | Letter::Answer { from, to, .. }
-            | Letter::State { from, to, .. }
-            | Letter::ChunkAnswer { from, to, .. } => (*from, *to),
+            Message::Push { from, to, .. }
+            | Message::Answer { from, to, .. }
+            | Message::State { from, to, .. }
+            | Message::ChunkAnswer { from, to, .. } => (*from, *to),
         }
     }
 
     /// Returns the node that sent this message, or the push that it answers, and the link that it used.
     fn sender(&self) -> (usize, LinkId) {
         match self {
-            Letter::Push { from, link, .. } | Letter::State { from, link, .. } => (*from, *link),
-            Letter::Answer { to, link, .. } | Letter::ChunkAnswer { to, link, .. } => (*to, *link),
+            Message::Push { from, link, .. } | Message::State { from, link, .. } => (*from, *link),
+            Message::Answer { to, link, .. } | Message::ChunkAnswer { to, link, .. } => (*to, *link),
         }
     }
 }
 
 pub(super) struct World {
     pub(super) nodes: Vec<Node>,
-    pub(super) letters: VecDeque<Letter>,
+    pub(super) messages: VecDeque<Message>,
     /// Pairs (from, to) between which all messages are lost.
     pub(super) cut: BTreeSet<(usize, usize)>,
     pub(super) now_ms: u64,
@@ -116,7 +116,7 @@ impl World {
     pub(super) fn new(nodes: usize, tune: fn(&mut ReplicaOptions)) -> Self {
         let mut world = Self {
             nodes: Vec::new(),
-            letters: VecDeque::new(),
+            messages: VecDeque::new(),
             cut: BTreeSet::new(),
             now_ms: 1_000,
             effects: Vec::new(),
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Starts another process with the id of a node, on a copy of that node's disk. No address leads to it.
-    pub(super) fn start_twin(&mut self, of: usize) -> usize {
+    pub(super) fn start_duplicate(&mut self, of: usize) -> usize {
         self.has_duplicate_ids = true;
         let index = self.nodes.len();
         let Node { id, keys, log, recovered, .. } = &self.nodes[of];
@@ -164,12 +164,12 @@ impl World {
         (node.replica, node.boots) = (replica, boots);
         node.staged.clear();
         self.open.retain(|(receiver, _), _| *receiver != id);
-        let lost: Vec<Letter> =
-            self.letters.iter().filter(|letter| letter.ends().0 == id || letter.ends().1 == id).cloned().collect();
-        self.letters.retain(|letter| letter.ends().0 != id && letter.ends().1 != id);
+        let lost: Vec<Message> =
+            self.messages.iter().filter(|message| message.ends().0 == id || message.ends().1 == id).cloned().collect();
+        self.messages.retain(|message| message.ends().0 != id && message.ends().1 != id);
         self.open.retain(|_, (sender, _, _)| *sender != id);
-        for letter in lost {
-            self.lose(letter);
+        for message in lost {
+            self.lose(message);
         }
         self.fail_unanswered();
     }
@@ -252,14 +252,14 @@ impl World {
         let Node { keys, recovered, .. } = &mut self.nodes[id];
         let Checkpoint { vector, position, hlc, .. } = &recovered.checkpoint;
         let peer = PeerState { vector: state.vector, ancestry: Arc::unwrap_or_clone(state.ancestry) };
-        let mut filling = IncomingState::new(vector, *position, recovered.ancestry.clone(), peer);
+        let mut incoming = IncomingState::new(vector, *position, recovered.ancestry.clone(), peer);
         let held = std::mem::take(keys).into_iter().map(Ok::<_, Infallible>);
-        let Ok(()) = filling.merge(held, state.keys.into_iter().collect(), None, |key, siblings| {
+        let Ok(()) = incoming.merge(held, state.keys.into_iter().collect(), None, |key, siblings| {
             keys.insert(key, siblings);
             Ok(())
         });
         let installed =
-            filling.installed(&recovered.checkpoint, &recovered.floor).expect("nothing came since it began");
+            incoming.installed(&recovered.checkpoint, &recovered.floor).expect("nothing came since it began");
         recovered.checkpoint = Checkpoint { hlc: *hlc, ..installed.checkpoint.clone() };
         (recovered.ancestry, recovered.floor) = (installed.ancestry.clone(), installed.floor.clone());
         self.feed(id, Input::Installed(Box::new(installed)));
@@ -279,21 +279,21 @@ impl World {
     }
 
     /// Delivers the letter at `index`, or loses it if its connection is cut.
-    pub(super) fn deliver(&mut self, index: usize) -> Option<Letter> {
-        let letter = self.letters.remove(index)?;
-        if self.cut.contains(&letter.ends()) {
-            self.lose(letter);
+    pub(super) fn deliver(&mut self, index: usize) -> Option<Message> {
+        let message = self.messages.remove(index)?;
+        if self.cut.contains(&message.ends()) {
+            self.lose(message);
             return None;
         }
-        let delivered = letter.clone();
-        match letter {
-            Letter::Push { from, to, link, carried, push } => {
+        let delivered = message.clone();
+        match message {
+            Message::Push { from, to, link, carried, push } => {
                 self.next_request += 1;
                 let request = RequestId(self.next_request);
                 self.open.insert((to, request), (from, link, carried));
                 self.feed(to, Input::Push { request, push });
             }
-            Letter::State { from, to, link, push, state } => {
+            Message::State { from, to, link, push, state } => {
                 self.install(to, *state);
                 self.next_request += 1;
                 let request = RequestId(self.next_request);
@@ -303,12 +303,12 @@ impl World {
                     _ => None,
                 });
                 let answer = answer.expect("it is not a push with ops");
-                self.letters.push_back(Letter::ChunkAnswer { from: to, to: from, link, answer });
+                self.messages.push_back(Message::ChunkAnswer { from: to, to: from, link, answer });
             }
-            Letter::ChunkAnswer { to, link, answer, .. } => {
+            Message::ChunkAnswer { to, link, answer, .. } => {
                 self.feed(to, Input::ChunkAnswered { link, answer, taken: true });
             }
-            Letter::Answer { to, link, carried, outcome, .. } => self.feed(
+            Message::Answer { to, link, carried, outcome, .. } => self.feed(
                 to,
                 match outcome {
                     Ok(answer) => Input::Answered { link, carried, answer },
@@ -327,17 +327,17 @@ impl World {
     }
 
     /// Loses a push or an answer. The sender of the push gives up after a while.
-    fn lose(&mut self, letter: Letter) {
-        let (sender, link) = letter.sender();
+    fn lose(&mut self, message: Message) {
+        let (sender, link) = message.sender();
         self.feed(sender, Input::SendFailed { link, rejection: None });
     }
 
     /// After a restart: fails the pushes that the node had received but not answered.
     fn fail_unanswered(&mut self) {
         let under_way: BTreeSet<(usize, LinkId)> = self
-            .letters
+            .messages
             .iter()
-            .map(Letter::sender)
+            .map(Message::sender)
             .chain(self.open.values().map(|(sender, link, _)| (*sender, *link)))
             .collect();
         for sender in 0..self.nodes.len() {
@@ -360,7 +360,7 @@ impl World {
                 Effect::Pushed { request, outcome } => {
                     if let Some((sender, link, carried)) = self.open.remove(&(id, *request)) {
                         let outcome = outcome.clone();
-                        self.letters.push_back(Letter::Answer { from: id, to: sender, link, carried, outcome });
+                        self.messages.push_back(Message::Answer { from: id, to: sender, link, carried, outcome });
                     }
                 }
                 Effect::DuplicateId { seen: true, .. } => {
@@ -381,7 +381,7 @@ impl World {
             let vector = recovered.checkpoint.vector.clone();
             let state = State { keys: keys.clone(), vector, ancestry: replica.ancestry.clone() };
             let (link, push, state) = (send.link, send.push, Box::new(state));
-            self.letters.push_back(Letter::State { from, to, link, push, state });
+            self.messages.push_back(Message::State { from, to, link, push, state });
             return;
         }
         let ranges: BTreeMap<Origin, OpRange> = send.ops.iter().map(|range| (range.origin, *range)).collect();
@@ -399,7 +399,7 @@ impl World {
         let carried: crate::causality::VersionVector = ops.iter().map(|op| op.dot).collect();
         let push = Push { ops, ..send.push };
         let carried = carried.entries().collect();
-        self.letters.push_back(Letter::Push { from, to, link: send.link, carried, push });
+        self.messages.push_back(Message::Push { from, to, link: send.link, carried, push });
     }
 
     /// Delivers, persists and ticks until nothing changes any more, for a limited number of rounds.

@@ -54,7 +54,7 @@ pub(super) struct Script {
     pub(super) before: Vec<(bool, Step)>,
     /// The number of keys in each chunk, and this node's step after it.
     chunks: Vec<(usize, Option<Step>)>,
-    catches_up: bool,
+    replays_log: bool,
     /// Whether this node's keys can't be read.
     on_log: bool,
     between: Vec<Step>,
@@ -67,10 +67,10 @@ pub(super) fn script() -> impl Strategy<Value = Script> {
     let chunks = proptest::collection::vec((0..4usize, proptest::option::of(step())), 8);
     let between = proptest::collection::vec(step(), 0..4);
     (steps(), chunks, any::<[bool; 3]>(), between, steps()).prop_map(
-        |(before, chunks, [catches_up, on_log, reopens], between, after)| Script {
+        |(before, chunks, [replays_log, on_log, reopens], between, after)| Script {
             before,
             chunks,
-            catches_up,
+            replays_log,
             on_log,
             between,
             after,
@@ -121,7 +121,7 @@ impl<S: Subject> World<S> {
             step.iter().for_each(|step| self.own_step(step));
         }
         builder.put(keys, None).unwrap();
-        if script.catches_up {
+        if script.replays_log {
             while builder.catch_up().unwrap() > 0 {}
         }
         script.between.iter().for_each(|step| self.own_step(step));

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 
 /// A store with a few commits, its log file, and where each commit ends.
-struct Written {
+struct LogFixture {
     directory: OnDisk,
     file: PathBuf,
     /// The file up to the end of the last commit.
@@ -18,7 +18,7 @@ struct Written {
 
 const OP_BYTES: [usize; 5] = [10, 3_000, 30_000, 100, 20_000];
 
-impl Written {
+impl LogFixture {
     fn new() -> Self {
         let directory = OnDisk::new();
         let (store, _) = directory.open();
@@ -60,15 +60,15 @@ impl Written {
 }
 
 const PAGE_BYTES: usize = 4096;
-const FILLED_BYTES: u64 = 2 << 20;
+const PREALLOCATED_BYTES: u64 = 2 << 20;
 
 #[test]
 fn a_log_cut_anywhere_gives_the_commits_before() {
-    let written = Written::new();
+    let written = LogFixture::new();
     let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig::with_cases(100));
     let result = runner.run(&(written.ends[0]..=written.bytes.len(), any::<bool>()), |(cut, zeros_follow)| {
         let left = &written.bytes[..cut];
-        let file_bytes = if zeros_follow { FILLED_BYTES } else { cut as u64 };
+        let file_bytes = if zeros_follow { PREALLOCATED_BYTES } else { cut as u64 };
         // If a commit ends in zeros (its checksum has a random salt), the zeros after the cut complete it.
         let whole = |end: usize| end <= cut || zeros_follow && written.bytes[cut..end].iter().all(|byte| *byte == 0);
         let whole = written.ends.iter().filter(|end| whole(**end)).count() as u64;
@@ -81,23 +81,23 @@ fn a_log_cut_anywhere_gives_the_commits_before() {
 /// The pages of the last commit reach the disk in any order: the missing ones are zeros.
 #[test]
 fn a_last_commit_of_which_pages_are_missing_is_dropped_and_no_other() {
-    let written = Written::new();
+    let written = LogFixture::new();
     let start = written.ends[OP_BYTES.len() - 1];
     let pages = start / PAGE_BYTES..=written.bytes.len() / PAGE_BYTES;
     for missing in pages.clone() {
         let mut left = written.bytes.clone();
         let page = (missing * PAGE_BYTES).max(start)..((missing + 1) * PAGE_BYTES).min(left.len());
         left[page].fill(0);
-        let commits = written.commits_after(&left, FILLED_BYTES);
+        let commits = written.commits_after(&left, PREALLOCATED_BYTES);
         assert_eq!(commits, OP_BYTES.len() as u64 - 1, "page {missing} of {pages:?}");
     }
-    assert_eq!(written.commits_after(&written.bytes, FILLED_BYTES), OP_BYTES.len() as u64);
+    assert_eq!(written.commits_after(&written.bytes, PREALLOCATED_BYTES), OP_BYTES.len() as u64);
 }
 
 /// Damage to acknowledged commits is never taken for the end of the log.
 #[test]
 fn damage_before_the_last_commit_is_refused_and_nothing_is_changed() {
-    let written = Written::new();
+    let written = LogFixture::new();
     let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig::with_cases(200));
     let before_last = written.ends[OP_BYTES.len() - 1];
     // Includes the length fields at both ends of a commit.

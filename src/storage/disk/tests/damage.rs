@@ -9,7 +9,7 @@ const OWN: Origin = Origin { node: NodeId(0), incarnation: crate::causality::Inc
 const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
     hot_bytes: 1 << 20,
-    outline_bytes: 0,
+    dot_cache_bytes: 0,
     write_buffer_bytes: 1,
     tail_bytes: 0,
     segment_bytes: 1,
@@ -27,7 +27,7 @@ fn store() -> (OnDisk, DiskStorage, Log) {
     for counter in 1..=3 {
         log.write(&store, OWN.dot(counter), &[("k", Some("v")), ("other", Some("v"))]);
     }
-    keys(&store).engine().wait_for_tables().unwrap();
+    keys(&store).engine().wait_for_flush().unwrap();
     (directory, store, log)
 }
 
@@ -36,7 +36,7 @@ fn put(store: &DiskStorage, key: &[u8], value: Vec<u8>) {
     keys(store).engine().plant(key, value);
     // Readers see it, as after a commit.
     let snapshot = DiskSnapshot::take(keys(store), &Checkpoint::default());
-    store.sources.published.store(Arc::new(snapshot));
+    store.shared.published.store(Arc::new(snapshot));
 }
 
 fn flip(mut bytes: Vec<u8>) -> Vec<u8> {
@@ -81,7 +81,7 @@ fn problem_after(change: impl FnOnce(&OnDisk)) -> String {
 fn a_flipped_bit_in_a_key_is_an_error_and_not_a_missing_key() {
     let (_directory, store, _) = store();
     flip_record(&store, b"k");
-    let error = store.sources.published.load().siblings_once("k").unwrap_err();
+    let error = store.shared.published.load().siblings_uncached("k").unwrap_err();
     assert_eq!(error.to_string(), "key 'k' is damaged: key record does not match its checksum");
     let snapshot = store.snapshot().unwrap();
     assert!(matches!(snapshot.siblings("k"), Err(StorageError::Damaged { .. })));
@@ -185,7 +185,7 @@ fn keys_that_went_back_are_brought_up_to_the_log() {
     let older = contents(&directory_of_keys);
     let (store, _) = open_in_chunks(&directory).unwrap();
     log.write(&store, OWN.dot(4), &[("k", Some("newer")), ("other", None)]);
-    keys(&store).engine().wait_for_tables().unwrap();
+    keys(&store).engine().wait_for_flush().unwrap();
     drop(store);
     fs::remove_dir_all(&directory_of_keys).unwrap();
     for (file, bytes) in older {

@@ -64,6 +64,6 @@ fn an_older_snapshot_still_reads_the_deleted_keys() {
     let before = store.snapshot().unwrap();
     put(&store, &mut log, None);
     trim(&store);
-    keys(&store).engine().wait_for_tables().unwrap();
+    keys(&store).engine().wait_for_flush().unwrap();
     assert_eq!(before.keys("", None, usize::MAX).unwrap().len() as u64, KEYS);
 }

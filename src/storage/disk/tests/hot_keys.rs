@@ -12,7 +12,7 @@ fn expected(key: u64, counter: u64) -> u64 {
 }
 
 #[test]
-fn readers_see_each_key_as_of_their_instant_while_commits_go_on() {
+fn readers_see_each_key_as_of_their_snapshot_during_commits() {
     let directory = OnDisk::new();
     let (store, _) = directory.open();
     let own = origin(0, 7);

@@ -9,13 +9,14 @@ fn write_buffers_leave_memory_once_they_are_tables_though_nobody_reads() {
     let lock = Arc::new(File::create(directory.path().join("lock")).unwrap());
     let options = DiskOptions::default();
     let engine =
-        Engine::open(&directory.path().join("keys"), lock, options, DamageNotes::new(DamageCount::default())).unwrap();
+        Engine::open(&directory.path().join("keys"), lock, options, DamageTracker::new(DamageCount::default()))
+            .unwrap();
     let value = vec![b'v'; 64 << 10];
     let mut most = 0;
     for key in 0..64_u8 {
         engine.write(CommitChanges { records: vec![(vec![key], Some(value.clone()))], ..CommitChanges::default() });
-        engine.set_part_aside();
-        engine.wait_for_tables().unwrap();
+        engine.seal_without_checkpoint();
+        engine.wait_for_flush().unwrap();
         most = most.max(engine.buffered_bytes());
     }
     assert!(most < 4 * value.len() as u64, "{most} bytes");

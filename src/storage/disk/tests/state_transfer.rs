@@ -33,7 +33,7 @@ impl Images {
         builder.put(keys[..1].to_vec(), Some("k")).unwrap();
         builder.put(keys[1..].to_vec(), None).unwrap();
         builder.catch_up().unwrap();
-        images.take("filled");
+        images.take("built");
         let old = store.snapshot().unwrap();
         store.install(builder).unwrap();
         images.take("installed");
@@ -112,7 +112,7 @@ fn check(images: &Images, path: &Path, expected: &[(&str, &str)]) {
 #[test]
 fn a_start_finds_the_old_state_or_the_new_one() {
     let images = Images::new();
-    for name in ["begun before", "begun", "filled", "closed", "half begun"] {
+    for name in ["begun before", "begun", "built", "closed", "half begun"] {
         check(&images, &images.path(name), &OLD);
     }
     check(&images, &images.path("installed"), &NEW);
@@ -175,10 +175,10 @@ fn old_keys_go_with_the_last_who_reads_them() {
     let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
     builder.put(vec![], None).unwrap();
     store.install(builder).unwrap();
-    store.home.removals.wait();
+    store.generations.removals.wait();
     assert_eq!(generations(&path(&directory)), ["keys", "keys.2"]);
     assert_eq!(old.keys("", None, 9).unwrap().len(), 2);
     drop(old);
-    store.home.removals.wait();
+    store.generations.removals.wait();
     assert_eq!(generations(&path(&directory)), ["keys.2"]);
 }

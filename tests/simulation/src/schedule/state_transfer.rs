@@ -7,11 +7,11 @@ use crate::Micros;
 
 /// The progress of a chunk of a state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Point {
+pub enum TransferPoint {
     /// The chunk reaches the receiver.
     Arrived,
     /// The receiver has merged it.
-    Taken,
+    Merged,
     /// The receiver has all chunks, and its disk begins to install the state.
     Installing,
     /// The new state is on disk, but the process does not know it yet.
@@ -22,7 +22,7 @@ pub enum Point {
 
 /// A fault that hits a node during a state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blow {
+pub enum TransferFault {
     KillReceiver,
     KillSender,
     PauseReceiver,
@@ -35,7 +35,7 @@ pub enum Blow {
     RestoreSender,
     WipeReceiver,
     /// Starts a second process with the receiver's node id on a copy of its volume.
-    TwinOfReceiver,
+    DuplicateReceiver,
     FailReceiver,
 }
 
@@ -54,25 +54,32 @@ pub(super) fn add(seed: u64, settings: &mut Settings, end: Micros, steps: &mut V
         kind(&mut rng, settings.nodes, at, at + length, steps);
     }
     for _ in 0..rng.usize(0..4) {
-        let points =
-            [Point::Arrived, Point::Arrived, Point::Taken, Point::Installing, Point::Installed, Point::Answered];
-        let (at, point, blow) = (rng.u64(SECOND / 5..end), *pick(&mut rng, &points), *pick(&mut rng, &BLOWS));
+        let points = [
+            TransferPoint::Arrived,
+            TransferPoint::Arrived,
+            TransferPoint::Merged,
+            TransferPoint::Installing,
+            TransferPoint::Installed,
+            TransferPoint::Answered,
+        ];
+        let (at, point, fault) =
+            (rng.u64(SECOND / 5..end), *pick(&mut rng, &points), *pick(&mut rng, &TRANSFER_FAULTS));
         let length = rng.u64(SECOND / 50..3 * SECOND);
-        push(steps, &[(at, Fault::Ambush(rng.usize(0..6), point, blow, length))]);
+        push(steps, &[(at, Fault::Trigger(rng.usize(0..6), point, fault, length))]);
     }
 }
 
-const BLOWS: [Blow; 10] = [
-    Blow::KillReceiver,
-    Blow::KillSender,
-    Blow::PauseReceiver,
-    Blow::PauseSender,
-    Blow::Cut,
-    Blow::RestoreReceiver,
-    Blow::RestoreSender,
-    Blow::WipeReceiver,
-    Blow::TwinOfReceiver,
-    Blow::FailReceiver,
+const TRANSFER_FAULTS: [TransferFault; 10] = [
+    TransferFault::KillReceiver,
+    TransferFault::KillSender,
+    TransferFault::PauseReceiver,
+    TransferFault::PauseSender,
+    TransferFault::Cut,
+    TransferFault::RestoreReceiver,
+    TransferFault::RestoreSender,
+    TransferFault::WipeReceiver,
+    TransferFault::DuplicateReceiver,
+    TransferFault::FailReceiver,
 ];
 
 /// Faults after which a node lacks ops that the other nodes have trimmed.
@@ -99,7 +106,14 @@ const STATE_KINDS: [Kind; 6] = [
     },
     |rng, nodes, from, to, steps| {
         let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Twin(node)), (to, Fault::ReachTwin(node)), (to + SECOND, Fault::RestoreAddresses)]);
+        push(
+            steps,
+            &[
+                (from, Fault::StartDuplicate(node)),
+                (to, Fault::RouteToDuplicate(node)),
+                (to + SECOND, Fault::RestoreAddresses),
+            ],
+        );
         push(steps, &[(from + SECOND / 2, Fault::Split(vec![node])), (to, Fault::HealAll)]);
     },
 ];

@@ -18,19 +18,19 @@ impl World {
         if !seen {
             return;
         }
-        let until = self.two_until.get(&node).copied();
+        let until = self.duplicate_until.get(&node).copied();
         let may_be = self.live(node) > 1 || until.is_some_and(|until| self.now < until + LATE);
         assert!(may_be, "node{machine} says that two processes have the id {node}, and they have not");
         if self.machines[machine].node == node {
-            self.record.coverage.count("two owners told");
+            self.record.coverage.count("duplicate id detected");
         }
     }
 
     /// Must be called before a process ends: if its id is a duplicate, notes the time.
-    pub(super) fn note_end_of_twin(&mut self, machine: usize) {
+    pub(super) fn note_end_of_duplicate(&mut self, machine: usize) {
         let node = self.machines[machine].node;
         if self.live(node) > 1 {
-            self.two_until.insert(node, self.now);
+            self.duplicate_until.insert(node, self.now);
         }
     }
 
@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Whether every process with a duplicate node id knows that.
-    pub(super) fn are_owners_told(&self) -> bool {
+    pub(super) fn are_duplicates_detected(&self) -> bool {
         self.machines.iter().all(|machine| {
             let own = machine.node;
             let told = machine.process.as_ref().map(|process| process.replica.view().duplicate_ids.contains_key(&own));
@@ -47,7 +47,7 @@ impl World {
         })
     }
 
-    pub(super) fn check_owners_told(&self) {
-        assert!(self.are_owners_told(), "two processes have one id, and one of them does not know it");
+    pub(super) fn check_duplicates_detected(&self) {
+        assert!(self.are_duplicates_detected(), "two processes have one id, and one of them does not know it");
     }
 }

@@ -6,9 +6,9 @@ use causeway_checker::history::Volume as VolumeOf;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::frame;
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::machine::{DiskFault, Machine};
-use crate::network::{Kind, Letter};
+use crate::network::{Kind, Packet};
 use crate::schedule::Fault;
 use crate::volume::Volume;
 
@@ -61,17 +61,17 @@ impl World {
             Fault::Wipe(machine) => {
                 self.record.coverage.count("volume wiped");
                 self.replace_volume(machine, Volume::default(), VolumeOf::Empty);
-                self.machines[machine].replaced = Some("wiped volume filled");
+                self.machines[machine].replaced = Some("wiped volume got a state transfer");
             }
-            Fault::Twin(machine) => self.start_twin(machine),
+            Fault::StartDuplicate(machine) => self.start_duplicate(machine),
             Fault::SwapAddresses(a, b) => {
                 self.record.coverage.count("addresses swapped");
                 self.network.routes.swap(a, b);
             }
             Fault::RestoreAddresses => self.network.restore_addresses(),
             Fault::Replay(machine) => self.replay(machine),
-            Fault::ReachTwin(machine) => self.reach_twin(machine),
-            Fault::Ambush(left, point, blow, length) => self.lie_in_wait(left, point, blow, length),
+            Fault::RouteToDuplicate(machine) => self.route_to_duplicate(machine),
+            Fault::Trigger(left, point, kind, length) => self.add_trigger(left, point, kind, length),
         }
     }
 
@@ -87,7 +87,7 @@ impl World {
     }
 
     pub(super) fn kill(&mut self, machine: usize, what: &'static str) {
-        self.note_end_of_twin(machine);
+        self.note_end_of_duplicate(machine);
         let now = self.now;
         let Machine { process, volume, unsure, paused, disk_fault, rng, .. } = &mut self.machines[machine];
         let Some(mut process) = process.take() else { return };
@@ -115,8 +115,8 @@ impl World {
         }
         self.crash_while_installing(machine, process.installation.take());
         self.record.down(self.now, machine);
-        let held_back = process.held_back.into_iter().filter_map(|happening| match happening {
-            Happening::Asked(index) => Some(index),
+        let held_back = process.held_back.into_iter().filter_map(|event| match event {
+            WorldEvent::Asked(index) => Some(index),
             _ => None,
         });
         let requests = process.writes.into_values().chain(process.waiting).chain(held_back).collect();
@@ -143,8 +143,8 @@ impl World {
         if self.machines[machine].is_well() {
             self.record.up(self.now, machine, VolumeOf::Kept);
         }
-        for happening in backlog {
-            self.after(0, happening);
+        for event in backlog {
+            self.after(0, event);
         }
     }
 
@@ -171,7 +171,8 @@ impl World {
         self.record.coverage.count("older copy restored");
         self.replace_volume(machine, volume, VolumeOf::Copy { taken });
         let is_cut_off = self.network.is_cut_off(machine);
-        let what = if is_cut_off { "older copy filled that was cut off" } else { "older copy filled" };
+        let what =
+            if is_cut_off { "cut-off older copy got a state transfer" } else { "older copy got a state transfer" };
         self.machines[machine].replaced = Some(what);
     }
 
@@ -182,25 +183,26 @@ impl World {
         self.start(machine, kind);
     }
 
-    fn start_twin(&mut self, machine: usize) {
+    fn start_duplicate(&mut self, machine: usize) {
         if self.machines.len() == MAX_MACHINES {
             return;
         }
         self.record.coverage.count("two owners");
-        let twin = self.machines.len();
-        let mut machine_of_twin = Machine::new(twin, self.machines[machine].node, self.seed);
-        machine_of_twin.volume = self.machines[machine].volume.clone();
-        self.machines.push(machine_of_twin);
-        self.start(twin, VolumeOf::Copy { taken: self.now });
+        let duplicate = self.machines.len();
+        let mut copy = Machine::new(duplicate, self.machines[machine].node, self.seed);
+        copy.volume = self.machines[machine].volume.clone();
+        self.machines.push(copy);
+        self.start(duplicate, VolumeOf::Copy { taken: self.now });
     }
 
-    fn reach_twin(&mut self, machine: usize) {
+    fn route_to_duplicate(&mut self, machine: usize) {
         let node = self.machines[machine].node;
-        let twin = (self.settings.nodes..self.machines.len()).find(|twin| self.machines[*twin].node == node);
+        let duplicate =
+            (self.settings.nodes..self.machines.len()).find(|duplicate| self.machines[*duplicate].node == node);
         let address = node.0 as usize;
-        if let Some(twin) = twin {
+        if let Some(duplicate) = duplicate {
             self.record.coverage.count("copy reached at the address");
-            self.network.routes[address] = twin;
+            self.network.routes[address] = duplicate;
         }
     }
 
@@ -208,7 +210,7 @@ impl World {
         let Some((kind, bytes)) = self.network.old_push(machine) else { return };
         self.record.coverage.count(if kind == Kind::Push { "old push again" } else { "old chunk again" });
         let (sender, link) = ((machine, 0), causeway_protocol::replica::LinkId(0));
-        let letter = Letter { sender, link, number: 0, carried: Vec::new(), kind, bytes };
-        self.after(0, Happening::Push(machine, letter));
+        let packet = Packet { sender, link, number: 0, carried: Vec::new(), kind, bytes };
+        self.after(0, WorldEvent::Push(machine, packet));
     }
 }

@@ -3,7 +3,7 @@
 use causeway_checker::history::{Bound, Event, Final};
 use causeway_protocol::replica::KeyStates;
 
-use super::{Happening, World, requests};
+use super::{World, WorldEvent, requests};
 use crate::Micros;
 use crate::session::{dot, origin};
 
@@ -31,16 +31,16 @@ impl World {
         }
         let until = self.now + REST;
         self.rest_by = until;
-        self.after(POLL, Happening::Poll);
+        self.after(POLL, WorldEvent::Poll);
     }
 
     pub(super) fn poll(&mut self) {
         if self.now < self.rest_by && !self.rests() {
-            self.after(POLL, Happening::Poll);
+            self.after(POLL, WorldEvent::Poll);
             return;
         }
         self.is_over = true;
-        self.check_owners_told();
+        self.check_duplicates_detected();
         for machine in 0..self.machines.len() {
             self.note_bounds(machine);
         }
@@ -62,11 +62,11 @@ impl World {
                 quiet.then(|| process.replica.view())
             })
             .collect();
-        let Some(views) = views.filter(|_| idle && self.are_owners_told()) else { return false };
+        let Some(views) = views.filter(|_| idle && self.are_duplicates_detected()) else { return false };
         let (nodes, duplicate_ids) = views.split_at(self.settings.nodes);
         nodes.iter().all(|view| {
             view.vector == nodes[0].vector
-                && duplicate_ids.iter().all(|twin| view.ancestry.includes(&view.vector, &twin.vector))
+                && duplicate_ids.iter().all(|duplicate| view.ancestry.includes(&view.vector, &duplicate.vector))
         })
     }
 

@@ -21,7 +21,7 @@ use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK
 
 use crate::Micros;
 use crate::machine::{DiskFault, Machine};
-use crate::network::{Letter, Network};
+use crate::network::{Network, Packet};
 use crate::recorder::{Record, short_dot, short_dots};
 use crate::schedule::{Action, Fault, Schedule, Settings};
 use crate::session::{Request, Session};
@@ -32,7 +32,7 @@ const SLOW_COMMIT: Micros = 400_000;
 
 /// A future event. The numbers in most variants are a machine, and the run of its process for which the event is meant.
 #[derive(Clone, Debug)]
-pub enum Happening {
+pub enum WorldEvent {
     Step(usize),
     Tick(usize, u64),
     /// The disk has finished a commit.
@@ -42,9 +42,9 @@ pub enum Happening {
     /// The process learns the new floor of its log, which was trimmed.
     Trimmed(usize, u64, VersionVector),
     /// A push, or a chunk of a state transfer, reaches a machine.
-    Push(usize, Letter),
+    Push(usize, Packet),
     /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
-    ChunkWritten(usize, u64, Letter, Rc<TransferChunk>, PushAnswer),
+    ChunkWritten(usize, u64, Packet, Rc<TransferChunk>, PushAnswer),
     /// The disk has replaced the state with the merged one.
     Switched(usize, u64),
     /// The process learns whether that succeeded.
@@ -52,9 +52,9 @@ pub enum Happening {
     /// A fault begins or ends that is not a step of the schedule.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
-    Pushed(Letter, Option<Vec<u8>>),
+    Pushed(Packet, Option<Vec<u8>>),
     /// The sender of a push has waited long enough.
-    GiveUp(Letter),
+    GiveUp(Packet),
     /// A client's request reaches its machine.
     Asked(usize),
     /// A request has waited long enough for the node to include its context.
@@ -75,7 +75,7 @@ pub struct World {
     now: Micros,
     settings: Settings,
     queue: BinaryHeap<Reverse<(Micros, u64)>>,
-    coming: BTreeMap<u64, Happening>,
+    coming: BTreeMap<u64, WorldEvent>,
     next_event: u64,
     machines: Vec<Machine>,
     network: Network,
@@ -85,13 +85,13 @@ pub struct World {
     next_value: u64,
     keys: Vec<causeway_protocol::replica::Key>,
     clients: fastrand::Rng,
-    ambushes: Vec<triggers::Ambush>,
+    triggers: Vec<triggers::Trigger>,
     record: Record,
     is_over: bool,
     healed: bool,
     rest_by: Micros,
     /// For ids that two processes had at the same time: when one of them last ended.
-    two_until: BTreeMap<NodeId, Micros>,
+    duplicate_until: BTreeMap<NodeId, Micros>,
     seed: u64,
 }
 
@@ -113,20 +113,20 @@ impl World {
             self.start(machine, VolumeOf::Empty);
         }
         for (index, step) in schedule.steps.iter().enumerate() {
-            self.at(step.at, Happening::Step(index));
+            self.at(step.at, WorldEvent::Step(index));
         }
-        self.at(schedule.end, Happening::End);
+        self.at(schedule.end, WorldEvent::End);
         while !self.is_over {
             let Some(Reverse((at, number))) = self.queue.pop() else { break };
-            let happening = self.coming.remove(&number).expect("what is queued is there");
+            let event = self.coming.remove(&number).expect("what is queued is there");
             self.now = at;
             self.record.events += 1;
-            match happening {
-                Happening::Step(index) => match &schedule.steps[index].action {
+            match event {
+                WorldEvent::Step(index) => match &schedule.steps[index].action {
                     Action::Client(step) => self.client_step(step.clone()),
                     Action::Fault(fault) => self.fault(fault),
                 },
-                other => self.happen(other),
+                other => self.handle_event(other),
             }
         }
     }
@@ -148,25 +148,25 @@ impl World {
             next_value: 0,
             keys: (0..settings.keys).map(|key| format!("k{key}").into()).collect(),
             clients: fastrand::Rng::with_seed(seed ^ 0x0063_6c69),
-            ambushes: Vec::new(),
+            triggers: Vec::new(),
             record: Record::new(traced),
             is_over: false,
             healed: false,
             rest_by: 0,
-            two_until: BTreeMap::new(),
+            duplicate_until: BTreeMap::new(),
             seed: *seed,
         }
     }
 
-    fn at(&mut self, at: Micros, happening: Happening) {
+    fn at(&mut self, at: Micros, event: WorldEvent) {
         self.next_event += 1;
         // An event that was due while its machine was paused is due now.
         self.queue.push(Reverse((at.max(self.now), self.next_event)));
-        self.coming.insert(self.next_event, happening);
+        self.coming.insert(self.next_event, event);
     }
 
-    fn after(&mut self, wait: Micros, happening: Happening) {
-        self.at(self.now + wait, happening);
+    fn after(&mut self, wait: Micros, event: WorldEvent) {
+        self.at(self.now + wait, event);
     }
 
     /// Whether this run of the process has not ended.
@@ -174,57 +174,57 @@ impl World {
         self.machines[machine].process.as_ref().is_some_and(|process| process.boot == boot)
     }
 
-    fn happen(&mut self, happening: Happening) {
-        if let Some(machine) = self.concerned(&happening)
+    fn handle_event(&mut self, event: WorldEvent) {
+        if let Some(machine) = self.concerned(&event)
             && let Some(backlog) = &mut self.machines[machine].paused
         {
-            backlog.push(happening);
+            backlog.push(event);
             return;
         }
-        match happening {
-            Happening::Step(_) => unreachable!("taken by `run`, which has the schedule"),
-            Happening::Tick(machine, boot) if self.runs(machine, boot) => self.tick(machine, boot),
-            Happening::Synced(machine, boot) if self.runs(machine, boot) => self.synced(machine, boot),
-            Happening::Committed(machine, boot, outcome) if self.runs(machine, boot) => {
+        match event {
+            WorldEvent::Step(_) => unreachable!("taken by `run`, which has the schedule"),
+            WorldEvent::Tick(machine, boot) if self.runs(machine, boot) => self.tick(machine, boot),
+            WorldEvent::Synced(machine, boot) if self.runs(machine, boot) => self.synced(machine, boot),
+            WorldEvent::Committed(machine, boot, outcome) if self.runs(machine, boot) => {
                 self.committed(machine, outcome);
             }
-            Happening::Trimmed(machine, boot, floor) if self.runs(machine, boot) => self.trimmed(machine, floor),
-            Happening::ChunkWritten(machine, boot, letter, chunk, answer) if self.runs(machine, boot) => {
-                self.chunk_written(machine, letter, &chunk, answer);
+            WorldEvent::Trimmed(machine, boot, floor) if self.runs(machine, boot) => self.trimmed(machine, floor),
+            WorldEvent::ChunkWritten(machine, boot, packet, chunk, answer) if self.runs(machine, boot) => {
+                self.chunk_written(machine, packet, &chunk, answer);
             }
-            Happening::Switched(machine, boot) if self.runs(machine, boot) => self.switched(machine, boot),
-            Happening::Installed(machine, boot, outcome) if self.runs(machine, boot) => {
+            WorldEvent::Switched(machine, boot) if self.runs(machine, boot) => self.switched(machine, boot),
+            WorldEvent::Installed(machine, boot, outcome) if self.runs(machine, boot) => {
                 self.installed(machine, outcome)
             }
-            Happening::Tick(..) | Happening::Synced(..) | Happening::Committed(..) | Happening::Trimmed(..) => {}
-            Happening::ChunkWritten(..) | Happening::Switched(..) | Happening::Installed(..) => {}
-            Happening::Fault(fault) => self.fault(&fault),
-            Happening::Push(machine, letter) => self.push_arrives(machine, letter),
-            Happening::Pushed(letter, answer) => self.answer_arrives(&letter, answer),
-            Happening::GiveUp(letter) => self.give_up(&letter),
-            Happening::Asked(request) => self.asked(request),
-            Happening::ContextDeadline(request) => self.context_deadline(request),
-            Happening::Answered(request, reply) => self.answered(request, reply),
-            Happening::ClientGivesUp(request) => self.client_gives_up(request),
-            Happening::SendAgain(request) => self.send_again(request),
-            Happening::End => self.heal_everything(),
-            Happening::Poll => self.poll(),
+            WorldEvent::Tick(..) | WorldEvent::Synced(..) | WorldEvent::Committed(..) | WorldEvent::Trimmed(..) => {}
+            WorldEvent::ChunkWritten(..) | WorldEvent::Switched(..) | WorldEvent::Installed(..) => {}
+            WorldEvent::Fault(fault) => self.fault(&fault),
+            WorldEvent::Push(machine, packet) => self.push_arrives(machine, packet),
+            WorldEvent::Pushed(packet, answer) => self.answer_arrives(&packet, answer),
+            WorldEvent::GiveUp(packet) => self.give_up(&packet),
+            WorldEvent::Asked(request) => self.asked(request),
+            WorldEvent::ContextDeadline(request) => self.context_deadline(request),
+            WorldEvent::Answered(request, reply) => self.answered(request, reply),
+            WorldEvent::ClientGivesUp(request) => self.client_gives_up(request),
+            WorldEvent::SendAgain(request) => self.send_again(request),
+            WorldEvent::End => self.heal_everything(),
+            WorldEvent::Poll => self.poll(),
         }
     }
 
     /// The machine that must not be paused when the event happens.
-    fn concerned(&self, happening: &Happening) -> Option<usize> {
-        match happening {
-            Happening::Tick(machine, _)
-            | Happening::Synced(machine, _)
-            | Happening::Committed(machine, ..)
-            | Happening::Trimmed(machine, ..)
-            | Happening::ChunkWritten(machine, ..)
-            | Happening::Switched(machine, ..)
-            | Happening::Installed(machine, ..)
-            | Happening::Push(machine, _) => Some(*machine),
-            Happening::Pushed(letter, _) | Happening::GiveUp(letter) => Some(letter.sender.0),
-            Happening::Asked(request) | Happening::ContextDeadline(request) => {
+    fn concerned(&self, event: &WorldEvent) -> Option<usize> {
+        match event {
+            WorldEvent::Tick(machine, _)
+            | WorldEvent::Synced(machine, _)
+            | WorldEvent::Committed(machine, ..)
+            | WorldEvent::Trimmed(machine, ..)
+            | WorldEvent::ChunkWritten(machine, ..)
+            | WorldEvent::Switched(machine, ..)
+            | WorldEvent::Installed(machine, ..)
+            | WorldEvent::Push(machine, _) => Some(*machine),
+            WorldEvent::Pushed(packet, _) | WorldEvent::GiveUp(packet) => Some(packet.sender.0),
+            WorldEvent::Asked(request) | WorldEvent::ContextDeadline(request) => {
                 Some(self.requests[*request].step.machine)
             }
             _ => None,
@@ -241,12 +241,12 @@ impl World {
         let vector = self.machines[machine].volume.vector();
         self.record.say(now, || format!("node{machine} starts on {}", short_dots(vector.entries())));
         let boot = self.machines[machine].process.as_ref().expect("it was just started").boot;
-        self.after(machine as Micros * 1_000, Happening::Tick(machine, boot));
+        self.after(machine as Micros * 1_000, WorldEvent::Tick(machine, boot));
     }
 
     fn tick(&mut self, machine: usize, boot: u64) {
         self.feed(machine, Input::Tick);
-        self.after(TICK_MS * 1_000, Happening::Tick(machine, boot));
+        self.after(TICK_MS * 1_000, WorldEvent::Tick(machine, boot));
     }
 
     /// Gives an input to the replica on a machine, and carries out the effects.
@@ -308,7 +308,7 @@ impl World {
         process.committing = Some(commit);
         process.is_committing = true;
         let boot = process.boot;
-        self.after(takes, Happening::Synced(machine, boot));
+        self.after(takes, WorldEvent::Synced(machine, boot));
     }
 
     fn trimmed(&mut self, machine: usize, floor: VersionVector) {
@@ -335,7 +335,7 @@ impl World {
                 Err(())
             }
         };
-        self.after(20, Happening::Committed(machine, boot, outcome));
+        self.after(20, WorldEvent::Committed(machine, boot, outcome));
     }
 
     fn committed(&mut self, machine: usize, outcome: Result<u64, ()>) {

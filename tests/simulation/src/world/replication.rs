@@ -8,10 +8,10 @@ use causeway_protocol::format::state::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::format::{message, state};
 use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
 
-use super::state_transfer::Waiting;
-use super::{Happening, World};
+use super::state_transfer::PendingPush;
+use super::{World, WorldEvent};
 use crate::Micros;
-use crate::network::{Kind, Letter};
+use crate::network::{Kind, Packet};
 use crate::recorder::{short_dots, short_ranges};
 
 /// How long a sender waits for an answer.
@@ -22,7 +22,7 @@ impl World {
     pub(super) fn send(&mut self, machine: usize, send: SendOrder) {
         let SendOrder { link, push, ops, probe, state } = send;
         if !state && !probe && !ops.is_empty() {
-            self.forget_state(machine, link);
+            self.end_transfer(machine, link);
         }
         let own = self.machines[machine].node;
         let stored =
@@ -54,10 +54,10 @@ impl World {
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
         process.tries[link.0] = Some(number);
         let is_digest = kind == Kind::Push && carried.is_empty();
-        let letter = Letter { sender: (machine, process.boot), link, number, carried, kind, bytes };
-        self.after(GIVE_UP, Happening::GiveUp(letter.clone()));
+        let packet = Packet { sender: (machine, process.boot), link, number, carried, kind, bytes };
+        self.after(GIVE_UP, WorldEvent::GiveUp(packet.clone()));
         if !is_digest {
-            self.network.remember(to, letter.kind.clone(), letter.bytes.clone());
+            self.network.remember(to, packet.kind.clone(), packet.bytes.clone());
         }
         let times = self.network.send(machine, to);
         match times.len() {
@@ -66,30 +66,30 @@ impl World {
             _ => self.record.coverage.count("message twice"),
         }
         for takes in times {
-            self.after(takes, Happening::Push(to, letter.clone()));
+            self.after(takes, WorldEvent::Push(to, packet.clone()));
         }
     }
 
-    pub(super) fn push_arrives(&mut self, machine: usize, letter: Letter) {
-        if letter.number != 0 && !self.network.is_open(letter.sender.0, machine) {
+    pub(super) fn push_arrives(&mut self, machine: usize, packet: Packet) {
+        if packet.number != 0 && !self.network.is_open(packet.sender.0, machine) {
             return;
         }
         let Some(process) = self.machines[machine].process.as_mut() else {
-            self.after(REFUSED, Happening::Pushed(letter, None));
+            self.after(REFUSED, WorldEvent::Pushed(packet, None));
             return;
         };
         if process.installation.is_some() {
-            process.held_back.push_back(Happening::Push(machine, letter));
+            process.held_back.push_back(WorldEvent::Push(machine, packet));
             return;
         }
-        if letter.kind != Kind::Push {
-            self.chunk_arrives(machine, letter);
+        if packet.kind != Kind::Push {
+            self.chunk_arrives(machine, packet);
             return;
         }
         let request = process.name_request();
-        let push = message::decode_push(&letter.bytes).expect("as it was encoded");
+        let push = message::decode_push(&packet.bytes).expect("as it was encoded");
         let carries_ops = !push.ops.is_empty();
-        process.pushes.insert(request, Waiting::Push(letter));
+        process.pushes.insert(request, PendingPush::Push(packet));
         self.feed(machine, Input::Push { request, push });
         if let Some(process) = self.machines[machine].process.as_mut().filter(|_| carries_ops) {
             let waiting = process.replica.view().waiting_ops;
@@ -102,18 +102,18 @@ impl World {
 
     pub(super) fn pushed(&mut self, machine: usize, request: RequestId, outcome: Result<PushAnswer, Rejection>) {
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-        let letter = match process.pushes.remove(&request) {
-            Some(Waiting::Push(letter)) => letter,
-            Some(Waiting::Chunk(letter, chunk)) => {
-                self.chunk_pushed(machine, letter, chunk, outcome);
+        let packet = match process.pushes.remove(&request) {
+            Some(PendingPush::Push(packet)) => packet,
+            Some(PendingPush::Chunk(packet, chunk)) => {
+                self.chunk_pushed(machine, packet, chunk, outcome);
                 return;
             }
-            Some(Waiting::Installed(letter)) => {
+            Some(PendingPush::Installed(packet)) => {
                 match outcome {
                     Ok(answer) => {
-                        self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::All });
+                        self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::All });
                     }
-                    Err(rejection) => self.refuse(machine, &letter, &rejection),
+                    Err(rejection) => self.refuse(machine, &packet, &rejection),
                 }
                 return;
             }
@@ -140,32 +140,32 @@ impl World {
             Ok(answer) => message::encode_answer(answer),
             Err(rejection) => message::encode_rejection(rejection),
         };
-        self.answer(machine, &letter, [&[u8::from(outcome.is_ok())], &*bytes].concat());
+        self.answer(machine, &packet, [&[u8::from(outcome.is_ok())], &*bytes].concat());
     }
 
     /// Sends an answer back, if the sender waits for one.
-    pub(super) fn answer(&mut self, machine: usize, letter: &Letter, bytes: Vec<u8>) {
-        if letter.number == 0 {
+    pub(super) fn answer(&mut self, machine: usize, packet: &Packet, bytes: Vec<u8>) {
+        if packet.number == 0 {
             return;
         }
-        for takes in self.network.send(machine, letter.sender.0).into_iter().take(1) {
-            self.after(takes, Happening::Pushed(letter.clone(), Some(bytes.clone())));
+        for takes in self.network.send(machine, packet.sender.0).into_iter().take(1) {
+            self.after(takes, WorldEvent::Pushed(packet.clone(), Some(bytes.clone())));
         }
     }
 
-    pub(super) fn answer_arrives(&mut self, letter: &Letter, answer: Option<Vec<u8>>) {
-        let link = letter.link;
-        if !self.ends_try(letter) {
+    pub(super) fn answer_arrives(&mut self, packet: &Packet, answer: Option<Vec<u8>>) {
+        let link = packet.link;
+        if !self.ends_try(packet) {
             return;
         }
-        let input = match (answer.as_deref().and_then(<[u8]>::split_first), &letter.kind) {
+        let input = match (answer.as_deref().and_then(<[u8]>::split_first), &packet.kind) {
             (Some((1, bytes)), Kind::Chunk(_, behind)) => {
                 let answer = state::decode_answer(bytes).expect("as it was encoded");
-                self.chunk_answered(letter, answer, behind)
+                self.chunk_answered(packet, answer, behind)
             }
             (Some((1, bytes)), Kind::Push) => {
                 let answer = message::decode_answer(bytes).expect("as it was encoded");
-                Input::Answered { link, carried: letter.carried.clone(), answer }
+                Input::Answered { link, carried: packet.carried.clone(), answer }
             }
             (Some((_, bytes)), _) => {
                 let rejection = message::decode_rejection(bytes).expect("as it was encoded");
@@ -176,35 +176,35 @@ impl World {
         self.record.say(self.now, || match &input {
             Input::Answered { answer, .. } | Input::ChunkAnswered { answer, .. } => format!(
                 "node{} hears from node{}: it has {}",
-                letter.sender.0,
+                packet.sender.0,
                 answer.receiver.node,
                 short_dots(answer.receiver.vector.entries())
             ),
-            Input::SendFailed { rejection: Some(why), .. } => format!("node{} is refused: {why}", letter.sender.0),
-            _ => format!("node{} finds nobody there", letter.sender.0),
+            Input::SendFailed { rejection: Some(why), .. } => format!("node{} is refused: {why}", packet.sender.0),
+            _ => format!("node{} finds nobody there", packet.sender.0),
         });
-        self.feed(letter.sender.0, input);
+        self.feed(packet.sender.0, input);
     }
 
-    pub(super) fn give_up(&mut self, letter: &Letter) {
-        if self.ends_try(letter) {
-            self.record.say(self.now, || format!("node{} gives up a push", letter.sender.0));
-            self.chunk_lost(letter);
-            self.feed(letter.sender.0, Input::SendFailed { link: letter.link, rejection: None });
+    pub(super) fn give_up(&mut self, packet: &Packet) {
+        if self.ends_try(packet) {
+            self.record.say(self.now, || format!("node{} gives up a push", packet.sender.0));
+            self.chunk_lost(packet);
+            self.feed(packet.sender.0, Input::SendFailed { link: packet.link, rejection: None });
         }
     }
 
     /// Ends an attempt. Returns false if it was no longer the one under way.
-    fn ends_try(&mut self, letter: &Letter) -> bool {
-        let (machine, boot) = letter.sender;
+    fn ends_try(&mut self, packet: &Packet) -> bool {
+        let (machine, boot) = packet.sender;
         let Some(process) = self.machines[machine].process.as_mut().filter(|process| process.boot == boot) else {
             return false;
         };
-        let under_way = &mut process.tries[letter.link.0];
-        let ends = *under_way == Some(letter.number);
+        let under_way = &mut process.tries[packet.link.0];
+        let ends = *under_way == Some(packet.number);
         if ends {
             *under_way = None;
-        } else if under_way.is_some_and(|newer| newer > letter.number) {
+        } else if under_way.is_some_and(|newer| newer > packet.number) {
             self.record.coverage.count("message overtaken");
         }
         ends

@@ -7,10 +7,10 @@ use causeway_protocol::replica::{
     AcceptedWrite, IdempotentRequest, Input, Key, KeyStates, Replaces, RequestId, Siblings, Write, WriteError,
 };
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::Micros;
 use crate::schedule::{ClientCall, ClientStep, ContextFrom};
-use crate::session::{Held, Request, context_of, dot};
+use crate::session::{ClientContext, Request, context_of, dot};
 
 /// How long a node waits until it includes a request's context.
 const CONTEXT_WAIT: Micros = 2_000_000;
@@ -24,7 +24,7 @@ const PAUSE: Micros = 300_000;
 const MAX_REPEATS: u8 = 10;
 
 #[derive(Clone, Debug)]
-pub struct Reply(Outcome, Option<Held>);
+pub struct Reply(Outcome, Option<ClientContext>);
 
 impl World {
     pub(super) fn client_step(&mut self, step: ClientStep) {
@@ -65,8 +65,8 @@ impl World {
         self.record.requests += 1;
         self.requests.push(Request { answer_lost, ..request });
         let way = self.clients.u64(50..300);
-        self.after(way, Happening::Asked(index));
-        self.after(PATIENCE, Happening::ClientGivesUp(index));
+        self.after(way, WorldEvent::Asked(index));
+        self.after(PATIENCE, WorldEvent::ClientGivesUp(index));
     }
 
     /// Repeats a write with the same idempotency key at the same machine.
@@ -97,7 +97,7 @@ impl World {
         let sends = self.is_named(index) && !self.may_have_forgotten(index);
         if sends {
             self.requests[index].is_done = true;
-            self.after(after, Happening::SendAgain(index));
+            self.after(after, WorldEvent::SendAgain(index));
         }
         sends
     }
@@ -160,7 +160,7 @@ impl World {
         } else {
             process.waiting.push(index);
             let deadline = request.deadline;
-            self.at(deadline, Happening::ContextDeadline(index));
+            self.at(deadline, WorldEvent::ContextDeadline(index));
         }
     }
 
@@ -194,7 +194,7 @@ impl World {
         }
         let Request { session, step, value, .. } = &self.requests[index];
         let machine = step.machine;
-        if self.machines[machine].process.as_ref().is_some_and(|process| process.filling.is_some()) {
+        if self.machines[machine].process.as_ref().is_some_and(|process| process.incoming.is_some()) {
             let is_read = matches!(step.call, ClientCall::Read { .. });
             let what = if is_read { "read while a state is coming in" } else { "write while a state is coming in" };
             self.record.coverage.count(what);
@@ -202,7 +202,7 @@ impl World {
         match &step.call {
             ClientCall::Read { keys, resolve } => {
                 let volume = &self.machines[machine].volume;
-                let context = Held::new(&CausalContext::of_state(volume.vector()));
+                let context = ClientContext::new(&CausalContext::of_state(volume.vector()));
                 let states: Option<Vec<State>> =
                     keys.iter().map(|key| Some(state(&volume.siblings(&self.keys[*key]).ok()?, *resolve))).collect();
                 let Some(states) = states else {
@@ -228,7 +228,7 @@ impl World {
                 let is_named = self.sessions[*session].names_writes;
                 let once = is_named.then_some(IdempotentRequest { key: text, context: seen });
                 let write = Write { entries, replaces, trace: None, once };
-                let process = self.machines[machine].process.as_mut().expect("it was looked at by who asked");
+                let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
                 let request = process.name_request();
                 process.writes.insert(request, index);
                 self.feed(machine, Input::Write { request, write });
@@ -239,10 +239,10 @@ impl World {
     /// Postpones a write while the node installs a state, because the write's result depends on that state.
     fn holds_back(&mut self, index: usize) -> bool {
         let ClientStep { machine, call, .. } = &self.requests[index].step;
-        let process = self.machines[*machine].process.as_mut().expect("it was looked at by who asked");
+        let process = self.machines[*machine].process.as_mut().expect("the caller checked that it runs");
         let waits = process.installation.is_some() && matches!(call, ClientCall::Write { .. });
         if waits {
-            process.held_back.push_back(Happening::Asked(index));
+            process.held_back.push_back(WorldEvent::Asked(index));
         }
         waits
     }
@@ -252,7 +252,7 @@ impl World {
         let Some(index) = process.writes.remove(&request) else { return };
         match outcome {
             Ok(written) => {
-                let context = Held::new(&written.context);
+                let context = ClientContext::new(&written.context);
                 let (dot, decoded) = (dot(written.dot), context.decoded.clone());
                 let outcome = if written.replayed {
                     self.record.coverage.count("write known by its name");
@@ -280,13 +280,13 @@ impl World {
     }
 
     /// Sends an answer to the client, unless the network loses it.
-    fn reply(&mut self, index: usize, outcome: Outcome, context: Option<Held>) {
+    fn reply(&mut self, index: usize, outcome: Outcome, context: Option<ClientContext>) {
         if self.requests[index].answer_lost {
             self.record.coverage.count("answer to a client lost");
-            self.after(BROKEN, Happening::ClientGivesUp(index));
+            self.after(BROKEN, WorldEvent::ClientGivesUp(index));
         } else {
             let way = self.clients.u64(50..300);
-            self.after(way, Happening::Answered(index, Reply(outcome, context)));
+            self.after(way, WorldEvent::Answered(index, Reply(outcome, context)));
         }
     }
 
@@ -352,7 +352,7 @@ impl World {
     /// Breaks the connections of these requests, because their process has ended.
     pub(super) fn broken(&mut self, requests: Vec<usize>) {
         for index in requests {
-            self.after(BROKEN, Happening::ClientGivesUp(index));
+            self.after(BROKEN, WorldEvent::ClientGivesUp(index));
         }
     }
 }

@@ -9,29 +9,29 @@ use causeway_protocol::replica::{
     Input, InstalledState, Key, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder,
 };
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::Micros;
 use crate::machine::{Machine, Process, peers};
-use crate::network::{Kind, Letter};
+use crate::network::{Kind, Packet};
 use crate::recorder::{short_dots, short_ranges};
-use crate::schedule::Point;
-use crate::volume::{Fill, Volume};
+use crate::schedule::TransferPoint;
+use crate::volume::{StateBuilder, Volume};
 
 /// How long a silent sender prevents others from starting a state transfer to the same receiver.
 const SILENT: Micros = 10_000_000;
 /// How long a state transfer may pause before a node gives it up.
 pub(super) const ABANDONED: Micros = 60_000_000;
 /// What to do when the replica has answered a push.
-pub enum Waiting {
-    Push(Letter),
+pub enum PendingPush {
+    Push(Packet),
     /// Write the chunk that came with the push, then send the answer back.
-    Chunk(Letter, Rc<TransferChunk>),
+    Chunk(Packet, Rc<TransferChunk>),
     /// Send the answer back, and say that the whole state was installed.
-    Installed(Letter),
+    Installed(Packet),
 }
 
 /// An outgoing state transfer. It sends a snapshot.
-pub struct Sending {
+pub struct OutgoingTransfer {
     transfer: u64,
     snapshot: Volume,
     head: StateHead,
@@ -45,14 +45,14 @@ pub struct Sending {
 }
 
 /// An incoming state transfer.
-pub struct Filled {
+pub struct IncomingTransfer {
     transfer: u64,
     sender: NodeId,
     /// The run of the sender's process. The id alone is not enough, because it can be a duplicate.
     boot: u64,
     /// The machine that sends the state.
     from: usize,
-    pub(super) fill: Fill,
+    pub(super) builder: StateBuilder,
     through: Option<Key>,
     pub(super) heard: Micros,
     began_at: u64,
@@ -61,10 +61,10 @@ pub struct Filled {
 /// A complete incoming state that replaces the node's own.
 pub struct Installation {
     /// `None` as soon as the state is on disk.
-    pub(super) filled: Option<Filled>,
+    pub(super) incoming: Option<IncomingTransfer>,
     /// Whether the disk has begun to install it.
     pub is_under_way: bool,
-    letter: Letter,
+    packet: Packet,
     push: Push,
 }
 
@@ -77,11 +77,11 @@ impl World {
         let peer = push.to.unwrap_or(*node);
         let view = process.replica.view();
         process.needless_chunks += u64::from(volume.has(&view.lacks(&view.links[link.0])));
-        let slot = &mut process.sending[link.0];
-        if slot.as_ref().is_some_and(|sending| sending.peer != peer || now - sending.used >= ABANDONED) {
+        let slot = &mut process.outgoing[link.0];
+        if slot.as_ref().is_some_and(|outgoing| outgoing.peer != peer || now - outgoing.used >= ABANDONED) {
             *slot = None;
         }
-        let sending = slot.get_or_insert_with(|| Sending {
+        let outgoing = slot.get_or_insert_with(|| OutgoingTransfer {
             transfer: rng.u64(..),
             snapshot: volume.clone(),
             head: volume.head(),
@@ -91,12 +91,12 @@ impl World {
             used: now,
             was_lost: false,
         });
-        sending.used = now;
-        let after = sending.after.clone();
-        let (keys, is_last) = sending.snapshot.chunk(after.as_deref(), self.settings.chunk_keys);
-        let head = after.is_none().then_some(&sending.head);
-        let bytes = state::encode_chunk(&push, sending.transfer, after.as_deref(), head, &keys, is_last);
-        let kind = Kind::Chunk(sending.transfer, after);
+        outgoing.used = now;
+        let after = outgoing.after.clone();
+        let (keys, is_last) = outgoing.snapshot.chunk(after.as_deref(), self.settings.chunk_keys);
+        let head = after.is_none().then_some(&outgoing.head);
+        let bytes = state::encode_chunk(&push, outgoing.transfer, after.as_deref(), head, &keys, is_last);
+        let kind = Kind::Chunk(outgoing.transfer, after);
         self.record.say(now, || {
             let lacks = short_ranges(&ops);
             let (after, last) = (send_after(&kind), if is_last { ", the last" } else { "" });
@@ -109,18 +109,18 @@ impl World {
     }
 
     /// Ends the state transfer to a peer, because the log has the ops that the peer lacks.
-    pub(super) fn forget_state(&mut self, machine: usize, link: LinkId) {
+    pub(super) fn end_transfer(&mut self, machine: usize, link: LinkId) {
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-        process.sending[link.0] = None;
+        process.outgoing[link.0] = None;
     }
 
-    pub(super) fn chunk_arrives(&mut self, machine: usize, letter: Letter) {
-        self.look_out(Point::Arrived, letter.sender.0, machine);
-        let chunk = Rc::new(state::decode_chunk(&letter.bytes).expect("as it was encoded"));
-        let process = self.machines[machine].process.as_mut().expect("it was looked at by who got the letter");
+    pub(super) fn chunk_arrives(&mut self, machine: usize, packet: Packet) {
+        self.fire_trigger(TransferPoint::Arrived, packet.sender.0, machine);
+        let chunk = Rc::new(state::decode_chunk(&packet.bytes).expect("as it was encoded"));
+        let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
         let request = process.name_request();
         let push = chunk.push.clone();
-        process.pushes.insert(request, Waiting::Chunk(letter, chunk));
+        process.pushes.insert(request, PendingPush::Chunk(packet, chunk));
         self.feed(machine, Input::Push { request, push });
     }
 
@@ -128,7 +128,7 @@ impl World {
     pub(super) fn chunk_pushed(
         &mut self,
         machine: usize,
-        letter: Letter,
+        packet: Packet,
         chunk: Rc<TransferChunk>,
         outcome: Result<PushAnswer, Rejection>,
     ) {
@@ -136,69 +136,69 @@ impl World {
         let is_read_only = process.replica.view().read_only;
         let boot = process.boot;
         match outcome {
-            Ok(_) if is_read_only => self.refuse(machine, &letter, &Rejection::ReadOnly),
-            Err(rejection) => self.refuse(machine, &letter, &rejection),
+            Ok(_) if is_read_only => self.refuse(machine, &packet, &Rejection::ReadOnly),
+            Err(rejection) => self.refuse(machine, &packet, &rejection),
             Ok(answer) => {
                 let (shortest, longest) = self.settings.commit;
                 let takes = self.machines[machine].rng.u64(shortest..longest);
-                self.after(takes, Happening::ChunkWritten(machine, boot, letter, chunk, answer));
+                self.after(takes, WorldEvent::ChunkWritten(machine, boot, packet, chunk, answer));
             }
         }
     }
 
     /// Merges a chunk, if it is the next one of its state transfer.
-    pub(super) fn chunk_written(&mut self, machine: usize, letter: Letter, chunk: &TransferChunk, answer: PushAnswer) {
-        if let Some(taken) = self.begin_state(machine, &letter, chunk) {
-            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken });
+    pub(super) fn chunk_written(&mut self, machine: usize, packet: Packet, chunk: &TransferChunk, answer: PushAnswer) {
+        if let Some(taken) = self.begin_transfer(machine, &packet, chunk) {
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken });
             return;
         }
         let now = self.now;
         let process = self.machines[machine].process.as_mut().expect("it runs");
-        let Some(filling) = process.filling.as_mut() else {
-            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(None) });
+        let Some(incoming) = process.incoming.as_mut() else {
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(None) });
             return;
         };
-        filling.heard = now;
-        if chunk.after != filling.through {
+        incoming.heard = now;
+        if chunk.after != incoming.through {
             self.record.coverage.count("chunk came again");
-            let taken = ChunkOutcome::UpTo(filling.through.clone());
-            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken });
+            let taken = ChunkOutcome::UpTo(incoming.through.clone());
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken });
             return;
         }
-        let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| filling.through.clone());
-        filling.fill.put(chunk.keys.clone(), through.as_deref().filter(|_| !chunk.is_last));
-        filling.through.clone_from(&through);
+        let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| incoming.through.clone());
+        incoming.builder.put(chunk.keys.clone(), through.as_deref().filter(|_| !chunk.is_last));
+        incoming.through.clone_from(&through);
         self.count_both_ways(machine);
-        self.look_out(Point::Taken, letter.sender.0, machine);
+        self.fire_trigger(TransferPoint::Merged, packet.sender.0, machine);
         if !chunk.is_last {
-            self.answer_chunk(machine, &letter, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(through) });
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(through) });
             return;
         }
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("it runs");
-        let mut filled = process.filling.take().expect("it was there a moment ago");
-        filled.fill.catch_up(volume);
+        let mut incoming = process.incoming.take().expect("it was there a moment ago");
+        incoming.builder.replay_log(volume);
         if process.installation.is_some() {
-            self.refuse(machine, &letter, &Rejection::Unreadable("another state is being installed".to_owned()));
+            self.refuse(machine, &packet, &Rejection::Unreadable("another state is being installed".to_owned()));
             return;
         }
         let push = chunk.push.clone();
-        process.installation = Some(Installation { filled: Some(filled), is_under_way: false, letter, push });
+        process.installation = Some(Installation { incoming: Some(incoming), is_under_way: false, packet, push });
         self.commit(machine);
     }
 
     /// Starts a state transfer with its first chunk. Returns `None` if the chunk belongs to the current transfer, else
     /// the answer.
-    fn begin_state(&mut self, machine: usize, letter: &Letter, chunk: &TransferChunk) -> Option<ChunkOutcome> {
+    fn begin_transfer(&mut self, machine: usize, packet: &Packet, chunk: &TransferChunk) -> Option<ChunkOutcome> {
         let now = self.now;
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("it runs");
         let (sender, boot) = (chunk.push.sender.node, chunk.push.sender.boot);
-        match &process.filling {
-            Some(filling) if filling.transfer == chunk.transfer => return None,
-            Some(filling) if filling.boot != boot && now - filling.heard < SILENT => {
+        match &process.incoming {
+            Some(incoming) if incoming.transfer == chunk.transfer => return None,
+            Some(incoming) if incoming.boot != boot && now - incoming.heard < SILENT => {
                 self.record.coverage.count("receiver busy with another state");
-                return Some(ChunkOutcome::Busy { with: filling.sender });
+                return Some(ChunkOutcome::Busy { with: incoming.sender });
             }
             _ if process.installation.is_some() => return Some(ChunkOutcome::Busy { with: sender }),
             Some(_) if chunk.after.is_none() => self.record.coverage.count("another state took over"),
@@ -213,17 +213,18 @@ impl World {
             return Some(ChunkOutcome::All);
         }
         self.record.coverage.count("state began to come");
-        let fill = Fill::begin(volume, PeerState { vector: vector.clone(), ancestry: ancestry.clone() });
-        let began_at = fill.position();
-        let (transfer, from) = (chunk.transfer, letter.sender.0);
-        process.filling = Some(Filled { transfer, sender, boot, from, fill, through: None, heard: now, began_at });
+        let builder = StateBuilder::begin(volume, PeerState { vector: vector.clone(), ancestry: ancestry.clone() });
+        let began_at = builder.position();
+        let (transfer, from) = (chunk.transfer, packet.sender.0);
+        process.incoming =
+            Some(IncomingTransfer { transfer, sender, boot, from, builder, through: None, heard: now, began_at });
         None
     }
 
     fn count_both_ways(&mut self, machine: usize) {
-        let filled_by = |machine: &Machine| Some(machine.process.as_ref()?.filling.as_ref()?.from);
-        let from = filled_by(&self.machines[machine]);
-        if from.and_then(|from| filled_by(&self.machines[from])) == Some(machine) {
+        let sender_to = |machine: &Machine| Some(machine.process.as_ref()?.incoming.as_ref()?.from);
+        let from = sender_to(&self.machines[machine]);
+        if from.and_then(|from| sender_to(&self.machines[from])) == Some(machine) {
             self.record.coverage.count("states both ways at once");
         }
     }
@@ -236,28 +237,28 @@ impl World {
         };
         installation.is_under_way = true;
         process.is_committing = true;
-        let (sender, boot) = (installation.letter.sender.0, process.boot);
-        self.after(takes, Happening::Switched(machine, boot));
-        self.look_out(Point::Installing, sender, machine);
+        let (sender, boot) = (installation.packet.sender.0, process.boot);
+        self.after(takes, WorldEvent::Switched(machine, boot));
+        self.fire_trigger(TransferPoint::Installing, sender, machine);
     }
 
     /// The disk has finished the installation: readers see the new state, and the process will learn the result.
     pub(super) fn switched(&mut self, machine: usize, boot: u64) {
         let Machine { process, volume, disk_fault, replaced, .. } = &mut self.machines[machine];
         let Some(Process { installation: Some(installation), .. }) = process.as_mut() else { return };
-        let Some(filled) = installation.filled.take() else { return };
-        let (sender, from) = (installation.letter.sender.0, filled.from);
+        let Some(incoming) = installation.incoming.take() else { return };
+        let (sender, from) = (installation.packet.sender.0, incoming.from);
         let outcome = if disk_fault.is_some() {
             self.record.coverage.count("installation failed");
             Err(())
         } else {
-            if volume.recover().checkpoint.position > filled.began_at {
+            if volume.recover().checkpoint.position > incoming.began_at {
                 self.record.coverage.count("installed with ops that came meanwhile");
             }
             if let Some(what) = replaced.take() {
                 self.record.coverage.count(what);
             }
-            Ok(Box::new(volume.install(filled.fill)))
+            Ok(Box::new(volume.install(incoming.builder)))
         };
         let owners = |of: usize| self.machines.iter().filter(|other| other.node == self.machines[of].node).count();
         let (of_sender, of_receiver) = (owners(from), owners(machine));
@@ -270,17 +271,17 @@ impl World {
                 self.record.coverage.count("state into one of two owners");
             }
         }
-        self.after(20, Happening::Installed(machine, boot, outcome));
-        self.look_out(Point::Installed, sender, machine);
+        self.after(20, WorldEvent::Installed(machine, boot, outcome));
+        self.fire_trigger(TransferPoint::Installed, sender, machine);
     }
 
     /// The process learns whether the installation succeeded, and handles the requests that waited for it.
     pub(super) fn installed(&mut self, machine: usize, outcome: Result<Box<InstalledState>, ()>) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
         process.is_committing = false;
-        let Some(Installation { letter, push, .. }) = process.installation.take() else { return };
+        let Some(Installation { packet, push, .. }) = process.installation.take() else { return };
         let held_back = std::mem::take(&mut process.held_back);
-        if outcome.is_ok() && held_back.iter().any(|happening| matches!(happening, Happening::Asked(_))) {
+        if outcome.is_ok() && held_back.iter().any(|event| matches!(event, WorldEvent::Asked(_))) {
             self.record.coverage.count("installed while writes wait");
         }
         let is_installed = outcome.is_ok();
@@ -296,53 +297,53 @@ impl World {
                 self.record.coverage.count("ops that waited looked at after an installation");
             }
         }
-        for happening in held_back {
-            self.happen(happening);
+        for event in held_back {
+            self.handle_event(event);
         }
         if is_installed {
             let process = self.machines[machine].process.as_mut().expect("it runs");
             let request = process.name_request();
-            process.pushes.insert(request, Waiting::Installed(letter));
+            process.pushes.insert(request, PendingPush::Installed(packet));
             self.feed(machine, Input::Push { request, push });
         } else {
-            self.refuse(machine, &letter, &Rejection::Unreadable("a state could not be installed".to_owned()));
+            self.refuse(machine, &packet, &Rejection::Unreadable("a state could not be installed".to_owned()));
         }
         self.look_at_waiting(machine);
     }
 
     /// Decides which state a crash during an installation leaves: the new one or the old one.
     pub(super) fn crash_while_installing(&mut self, machine: usize, installation: Option<Installation>) {
-        let Some(Installation { filled, is_under_way: true, .. }) = installation else { return };
+        let Some(Installation { incoming, is_under_way: true, .. }) = installation else { return };
         let Machine { volume, rng, .. } = &mut self.machines[machine];
-        match filled {
+        match incoming {
             None => self.record.coverage.count("crash before an installation was heard of"),
-            Some(Filled { fill, .. }) if rng.bool() => {
-                volume.install(fill);
+            Some(IncomingTransfer { builder, .. }) if rng.bool() => {
+                volume.install(builder);
                 self.record.coverage.count("crash while installing: new state");
             }
             Some(_) => self.record.coverage.count("crash while installing: old state"),
         }
     }
 
-    pub(super) fn answer_chunk(&mut self, machine: usize, letter: &Letter, answer: ChunkAnswer) {
+    pub(super) fn answer_chunk(&mut self, machine: usize, packet: &Packet, answer: ChunkAnswer) {
         let bytes = [&[1], &*state::encode_answer(&answer)].concat();
-        self.answer(machine, letter, bytes);
+        self.answer(machine, packet, bytes);
     }
 
-    pub(super) fn refuse(&mut self, machine: usize, letter: &Letter, rejection: &Rejection) {
+    pub(super) fn refuse(&mut self, machine: usize, packet: &Packet, rejection: &Rejection) {
         let bytes = [&[0], &*message::encode_rejection(rejection)].concat();
-        self.answer(machine, letter, bytes);
+        self.answer(machine, packet, bytes);
     }
 
     /// Converts an answer to a chunk to the sender's next input.
-    pub(super) fn chunk_answered(&mut self, letter: &Letter, answer: ChunkAnswer, behind: &Option<Key>) -> Input {
-        let (machine, link) = (letter.sender.0, letter.link);
+    pub(super) fn chunk_answered(&mut self, packet: &Packet, answer: ChunkAnswer, behind: &Option<Key>) -> Input {
+        let (machine, link) = (packet.sender.0, packet.link);
         let ChunkAnswer { answer, taken } = answer;
-        let process = self.machines[machine].process.as_mut().expect("it was looked at by who got the answer");
-        let slot = &mut process.sending[link.0];
+        let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
+        let slot = &mut process.outgoing[link.0];
         let failed = Input::SendFailed { link, rejection: None };
-        let Some(sending) = slot.as_mut() else { return failed };
-        let was_lost = std::mem::take(&mut sending.was_lost);
+        let Some(outgoing) = slot.as_mut() else { return failed };
+        let was_lost = std::mem::take(&mut outgoing.was_lost);
         match taken {
             ChunkOutcome::Busy { .. } => {
                 *slot = None;
@@ -351,10 +352,10 @@ impl World {
             ChunkOutcome::All => *slot = None,
             ChunkOutcome::UpTo(key) => {
                 let has_moved = key != *behind;
-                if was_lost && key > sending.after {
+                if was_lost && key > outgoing.after {
                     self.record.coverage.count("state went on after a chunk was lost");
                 }
-                sending.after = key;
+                outgoing.after = key;
                 if !has_moved {
                     return failed;
                 }
@@ -363,11 +364,11 @@ impl World {
         Input::ChunkAnswered { link, answer, taken: true }
     }
 
-    pub(super) fn chunk_lost(&mut self, letter: &Letter) {
-        let Kind::Chunk(..) = letter.kind else { return };
-        let process = self.machines[letter.sender.0].process.as_mut();
-        if let Some(sending) = process.and_then(|process| process.sending[letter.link.0].as_mut()) {
-            sending.was_lost = true;
+    pub(super) fn chunk_lost(&mut self, packet: &Packet) {
+        let Kind::Chunk(..) = packet.kind else { return };
+        let process = self.machines[packet.sender.0].process.as_mut();
+        if let Some(outgoing) = process.and_then(|process| process.outgoing[packet.link.0].as_mut()) {
+            outgoing.was_lost = true;
         }
     }
 

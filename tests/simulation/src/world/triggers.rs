@@ -1,43 +1,45 @@
 //! Ambushes: faults that hit the sender or the receiver when a state transfer reaches a certain point.
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::Micros;
-use crate::schedule::{Blow, Fault, Point};
+use crate::schedule::{Fault, TransferFault, TransferPoint};
 
 /// A fault that waits for a state transfer. The first `left` chunks that reach `point` pass.
-pub(super) struct Ambush {
+pub(super) struct Trigger {
     left: usize,
-    point: Point,
-    blow: Blow,
+    point: TransferPoint,
+    kind: TransferFault,
     length: Micros,
 }
 
 impl World {
-    pub(super) fn lie_in_wait(&mut self, left: usize, point: Point, blow: Blow, length: Micros) {
-        self.ambushes.push(Ambush { left, point, blow, length });
+    pub(super) fn add_trigger(&mut self, left: usize, point: TransferPoint, kind: TransferFault, length: Micros) {
+        self.triggers.push(Trigger { left, point, kind, length });
     }
 
-    pub(super) fn look_out(&mut self, point: Point, sender: usize, receiver: usize) {
-        let is_there = |ambush: &mut Ambush| {
-            let is_there = ambush.point == point && ambush.left == 0;
-            ambush.left -= usize::from(ambush.point == point && ambush.left > 0);
+    pub(super) fn fire_trigger(&mut self, point: TransferPoint, sender: usize, receiver: usize) {
+        let is_there = |trigger: &mut Trigger| {
+            let is_there = trigger.point == point && trigger.left == 0;
+            trigger.left -= usize::from(trigger.point == point && trigger.left > 0);
             is_there
         };
-        let Some(place) = self.ambushes.iter_mut().position(is_there) else { return };
-        let Ambush { blow, length, .. } = self.ambushes.remove(place);
+        let Some(place) = self.triggers.iter_mut().position(is_there) else { return };
+        let Trigger { kind, length, .. } = self.triggers.remove(place);
         let kill = |node| (Fault::Kill(node), Some(Fault::Start(node)));
         let pause = |node| (Fault::Pause(node), Some(Fault::Resume(node)));
-        let (what, (fault, mended)) = match blow {
-            Blow::KillReceiver => ("receiver of a state killed", kill(receiver)),
-            Blow::KillSender => ("sender of a state killed", kill(sender)),
-            Blow::PauseReceiver => ("receiver of a state paused", pause(receiver)),
-            Blow::PauseSender => ("sender of a state paused", pause(sender)),
-            Blow::Cut => ("state cut off", (Fault::CutPair(sender, receiver), Some(Fault::HealAll))),
-            Blow::RestoreReceiver => ("receiver of a state on another volume", (Fault::Restore(receiver), None)),
-            Blow::RestoreSender => ("sender of a state on another volume", (Fault::Restore(sender), None)),
-            Blow::WipeReceiver => ("receiver of a state on another volume", (Fault::Wipe(receiver), None)),
-            Blow::TwinOfReceiver => ("receiver of a state copied", (Fault::Twin(receiver), None)),
-            Blow::FailReceiver => {
+        let (what, (fault, mended)) = match kind {
+            TransferFault::KillReceiver => ("receiver of a state killed", kill(receiver)),
+            TransferFault::KillSender => ("sender of a state killed", kill(sender)),
+            TransferFault::PauseReceiver => ("receiver of a state paused", pause(receiver)),
+            TransferFault::PauseSender => ("sender of a state paused", pause(sender)),
+            TransferFault::Cut => ("state cut off", (Fault::CutPair(sender, receiver), Some(Fault::HealAll))),
+            TransferFault::RestoreReceiver => {
+                ("receiver of a state on another volume", (Fault::Restore(receiver), None))
+            }
+            TransferFault::RestoreSender => ("sender of a state on another volume", (Fault::Restore(sender), None)),
+            TransferFault::WipeReceiver => ("receiver of a state on another volume", (Fault::Wipe(receiver), None)),
+            TransferFault::DuplicateReceiver => ("receiver of a state copied", (Fault::StartDuplicate(receiver), None)),
+            TransferFault::FailReceiver => {
                 ("disk failed under a state", (Fault::WriteError(receiver), Some(Fault::Kill(receiver))))
             }
         };
@@ -45,12 +47,12 @@ impl World {
             return;
         }
         self.record.coverage.count(what);
-        self.after(0, Happening::Fault(fault));
+        self.after(0, WorldEvent::Fault(fault));
         if let Some(mended) = mended {
-            self.after(length, Happening::Fault(mended));
+            self.after(length, WorldEvent::Fault(mended));
         }
-        if blow == Blow::FailReceiver {
-            self.after(length + 100_000, Happening::Fault(Fault::Start(receiver)));
+        if kind == TransferFault::FailReceiver {
+            self.after(length + 100_000, WorldEvent::Fault(Fault::Start(receiver)));
         }
     }
 }

@@ -3,7 +3,7 @@
 use causeway_protocol::replica::View;
 
 use super::state_transfer::ABANDONED;
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::Micros;
 use crate::machine::Machine;
 use crate::recorder::short_dots;
@@ -20,25 +20,25 @@ impl World {
         let Some(most) = self.settings.log_runs else { return false };
         let now = self.now;
         let Machine { process, volume, remembers_since, .. } = &mut self.machines[machine];
-        let process = process.as_mut().expect("it was looked at by who asks");
+        let process = process.as_mut().expect("the caller checked that it runs");
         if now < process.next_trim {
             return false;
         }
         process.next_trim = now + TRIM;
-        process.filling.take_if(|filling| now - filling.heard >= ABANDONED);
-        for slot in &mut process.sending {
-            slot.take_if(|sending| now - sending.used >= ABANDONED);
+        process.incoming.take_if(|incoming| now - incoming.heard >= ABANDONED);
+        for slot in &mut process.outgoing {
+            slot.take_if(|outgoing| now - outgoing.used >= ABANDONED);
         }
         let view = process.replica.view();
         let Some(through) = through(volume.closed_runs(), most, &view, now) else { return false };
-        let sending = process.sending.iter().flatten().map(|sending| sending.position);
-        let filling = process.filling.iter().map(|filling| filling.fill.position());
+        let outgoing = process.outgoing.iter().flatten().map(|outgoing| outgoing.position);
+        let incoming = process.incoming.iter().map(|incoming| incoming.builder.position());
         let installing = process
             .installation
             .iter()
-            .flat_map(|installation| &installation.filled)
-            .map(|filled| filled.fill.position());
-        let held = sending.chain(filling).chain(installing).min();
+            .flat_map(|installation| &installation.incoming)
+            .map(|incoming| incoming.builder.position());
+        let held = outgoing.chain(incoming).chain(installing).min();
         let (floor, ended) = volume.trim(held.map_or(through, |held| held.min(through)));
         let Some(ended) = ended else { return false };
         // Idempotency keys are stored in the log.
@@ -50,7 +50,7 @@ impl World {
         process.is_committing = true;
         let boot = process.boot;
         self.record.say(now, || format!("node{machine} trims its log of {}", short_dots(floor.entries())));
-        self.after(20, Happening::Trimmed(machine, boot, floor));
+        self.after(20, WorldEvent::Trimmed(machine, boot, floor));
         true
     }
 }

@@ -20,7 +20,7 @@ mod truth;
 use causeway_protocol::causality::{CausalContext, NodeId};
 use stateright::{Model, Property};
 
-use state::{Client, Holding, Left, Names, OpSet, Process, State};
+use state::{Client, EventBudget, Names, OpSet, Process, State, VolumeContents};
 
 /// Deliberate mistakes in the model. The properties must detect each.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,7 +53,7 @@ pub(crate) struct Bounds {
     /// Whether to visit only one of the states that differ only in the names of nodes. Must be false if nodes share an
     /// id.
     pub(crate) is_reduced: bool,
-    pub(crate) left: Left,
+    pub(crate) left: EventBudget,
     pub(crate) rules: Rules,
 }
 
@@ -134,7 +134,7 @@ impl Model for Bounds {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        let processes = self.nodes.iter().map(|node| Process::new(NodeId(*node), Holding::empty()));
+        let processes = self.nodes.iter().map(|node| Process::new(NodeId(*node), VolumeContents::empty()));
         let clients = vec![Client::default(); self.clients];
         let processes = processes.collect();
         vec![State { ops: Vec::new(), processes, clients, copy: None, incarnations: 0, left: self.left }]
@@ -177,7 +177,7 @@ impl Model for Bounds {
             Step::Copy { process } => state.copy = Some((process, state.processes[process].durable.clone())),
             Step::Restore { process } => {
                 let copy = state.copy.take_if(|(owner, _)| *owner == process);
-                let copy = copy.map_or_else(Holding::empty, |(_, copy)| copy);
+                let copy = copy.map_or_else(VolumeContents::empty, |(_, copy)| copy);
                 state.processes[process].durable = copy;
                 state.processes[process] = state.processes[process].restarted(variant);
                 state.left.restores -= 1;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use stateright::{Checker, HasDiscoveries, Model};
 
-use crate::state::{Left, Names};
+use crate::state::{EventBudget, Names};
 use crate::truth::{COVERED, DOTS, REPLACED, SIBLINGS};
 use crate::{Bounds, Rules, Variant};
 
@@ -27,7 +27,7 @@ fn bounds(nodes: &[u32], shapes: usize, [writes, crashes, restores]: [usize; 3])
     let shapes = all.into_iter().take(shapes).collect();
     let rules = Rules { names: Names::Ascending, variant: Variant::Right };
     let is_reduced = nodes != TWO_OWNERS;
-    let left = Left { writes, crashes, restores };
+    let left = EventBudget { writes, crashes, restores };
     Bounds { nodes: nodes.to_vec(), shapes, clients: 1, is_reduced, left, rules }
 }
 

@@ -61,7 +61,7 @@ pub(crate) struct Accepted {
 
 /// The contents of a volume.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Holding {
+pub(crate) struct VolumeContents {
     /// The truth: the ops that were delivered.
     pub(crate) held: OpSet,
     pub(crate) vector: VersionVector,
@@ -74,9 +74,9 @@ pub(crate) struct Process {
     /// Two processes have the same id if one was started on a copy of the other's volume.
     pub(crate) node: NodeId,
     /// The synced state: it is visible, and a crash does not lose it.
-    pub(crate) durable: Arc<Holding>,
+    pub(crate) durable: Arc<VolumeContents>,
     /// The synced state with the unsynced writes.
-    pub(crate) staged: Arc<Holding>,
+    pub(crate) staged: Arc<VolumeContents>,
     /// Unsynced writes. If the write carried a context: also the client that waits for the answer.
     pub(crate) waiting: Vec<(usize, Option<usize>)>,
     /// The current incarnation; `None` before the first write since the start.
@@ -95,7 +95,7 @@ pub(crate) struct Client {
 
 /// How many events may still happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Left {
+pub(crate) struct EventBudget {
     pub(crate) writes: usize,
     pub(crate) crashes: usize,
     pub(crate) restores: usize,
@@ -108,13 +108,13 @@ pub(crate) struct State {
     pub(crate) processes: Vec<Process>,
     pub(crate) clients: Vec<Client>,
     /// A copied volume: its process, and what it holds.
-    pub(crate) copy: Option<(usize, Arc<Holding>)>,
+    pub(crate) copy: Option<(usize, Arc<VolumeContents>)>,
     /// How many incarnations were ever opened.
     pub(crate) incarnations: u64,
-    pub(crate) left: Left,
+    pub(crate) left: EventBudget,
 }
 
-impl Holding {
+impl VolumeContents {
     pub(crate) fn empty() -> Arc<Self> {
         Arc::new(Self { keys: vec![Siblings::default(); KEYS.len()], ..Self::default() })
     }
@@ -148,7 +148,7 @@ impl Holding {
 }
 
 impl Process {
-    pub(crate) fn new(node: NodeId, holding: Arc<Holding>) -> Self {
+    pub(crate) fn new(node: NodeId, holding: Arc<VolumeContents>) -> Self {
         let staged = holding.clone();
         Self { node, durable: holding, staged, waiting: Vec::new(), origin: None, changed: BTreeMap::new() }
     }
@@ -344,7 +344,7 @@ impl Hash for State {
     }
 }
 
-impl Hash for Holding {
+impl Hash for VolumeContents {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.held.hash(state);
         hash_vector(&self.vector, state);

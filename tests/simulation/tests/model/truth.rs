@@ -3,7 +3,7 @@
 use causeway_protocol::causality::VersionVector;
 use stateright::Property;
 
-use crate::state::{Accepted, Holding, KEYS, OpSet, State, key_index};
+use crate::state::{Accepted, KEYS, OpSet, State, VolumeContents, key_index};
 use crate::{Bounds, Variant};
 
 pub(crate) const SIBLINGS: &str = "siblings are the maximal writes delivered";
@@ -29,7 +29,7 @@ pub(crate) fn properties() -> Vec<Property<Bounds>> {
 }
 
 /// All that any node holds, synced or not.
-fn holdings(state: &State) -> impl Iterator<Item = &Holding> {
+fn holdings(state: &State) -> impl Iterator<Item = &VolumeContents> {
     state.processes.iter().flat_map(|process| {
         let staged = (!process.is_synced()).then_some(&*process.staged);
         staged.into_iter().chain([&*process.durable])
@@ -49,7 +49,7 @@ fn maximal(state: &State, held: OpSet, key: usize) -> OpSet {
     values.fold(OpSet::default(), |set, (id, _)| set.with(id)).without(replaced)
 }
 
-fn siblings_are_maximal(state: &State, holding: &Holding) -> bool {
+fn siblings_are_maximal(state: &State, holding: &VolumeContents) -> bool {
     (0..KEYS.len()).all(|key| {
         let siblings = &holding.keys[key];
         let expected = maximal(state, holding.held, key);
@@ -58,14 +58,14 @@ fn siblings_are_maximal(state: &State, holding: &Holding) -> bool {
     })
 }
 
-fn covers_what_is_held(state: &State, holding: &Holding) -> bool {
+fn covers_what_is_held(state: &State, holding: &VolumeContents) -> bool {
     let covers = |id: usize| holding.ancestry.covers(&holding.vector, state.ops[id].op.dot);
     (0..state.ops.len()).all(|id| covers(id) == holding.held.has(id))
 }
 
 fn equal_vectors_have_equal_siblings(_: &Bounds, state: &State) -> bool {
-    let all: Vec<&Holding> = holdings(state).collect();
-    let differ = |left: &Holding, right: &Holding| left.vector == right.vector && left.keys != right.keys;
+    let all: Vec<&VolumeContents> = holdings(state).collect();
+    let differ = |left: &VolumeContents, right: &VolumeContents| left.vector == right.vector && left.keys != right.keys;
     !all.iter().enumerate().any(|(index, left)| all[index + 1..].iter().any(|right| differ(left, right)))
 }
 

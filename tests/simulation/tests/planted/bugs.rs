@@ -47,7 +47,7 @@ const fn at(file: &'static str, find: &'static str, instead: &'static str) -> Pl
 
 pub(crate) const BUGS: &[Bug] = &[
     // Idempotency keys.
-    one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.known.get(key).copied()»", "None")]),
+    one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.entries.get(key).copied()»", "None")]),
     one("names-lost-at-a-start", &[at(REPLICA, "IdempotencyCache::new(«keyed»)", "KeyedOps::default()")]),
     one("repeat-answered-before-it-is-durable", &[at(IDEMPOTENCY, "if «position <= self.durable» {", "true")]),
     one(
@@ -59,9 +59,9 @@ pub(crate) const BUGS: &[Bug] = &[
         )],
     ),
     // Duplicate node ids.
-    one("restart-taken-for-a-twin", &[at(DUPLICATE_IDS, "«self.echoed > other.mark»", "self.echoed > 0")]),
+    one("restart-taken-for-a-duplicate-id", &[at(DUPLICATE_IDS, "«self.echoed > other.mark»", "self.echoed > 0")]),
     one(
-        "twins-not-told",
+        "duplicate-id-not-reported",
         &[at(DUPLICATE_IDS, "«Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)»", "None")],
     ),
     // Dots and incarnations.
@@ -215,7 +215,7 @@ pub(crate) const BUGS: &[Bug] = &[
                 "replace(«PeerProgress::new(statement, implied, answered)»)",
                 "{
                     let mut statement = statement;
-                    for dot in self.known.iter().flat_map(|old| old.statement.vector.entries()) {
+                    for dot in self.progress.iter().flat_map(|old| old.statement.vector.entries()) {
                         statement.vector.raise(dot);
                     }
                     PeerProgress::new(statement, implied, answered)
@@ -271,15 +271,15 @@ pub(crate) const BUGS: &[Bug] = &[
         )],
     ),
     one(
-        "catch-up-takes-again-what-the-state-has",
-        &[at(INCOMING_STATE, "if !«self.merging.covers(op.dot)» {\n            self.totals", "false")],
+        "replay-takes-again-what-the-state-has",
+        &[at(INCOMING_STATE, "if !«self.merge.covers(op.dot)» {\n            self.totals", "false")],
     ),
     one(
-        "catch-up-moves-what-came-meanwhile",
+        "replay-moves-what-came-meanwhile",
         &[at(
             INCOMING_STATE,
             "«siblings.arrived(op.dot, position)»;",
-            "if !self.merging.covers(op.dot) { siblings.arrived(op.dot, position) }",
+            "if !self.merge.covers(op.dot) { siblings.arrived(op.dot, position) }",
         )],
     ),
     one(
@@ -288,7 +288,7 @@ pub(crate) const BUGS: &[Bug] = &[
     ),
     one(
         "waiting-ops-forgotten-at-an-installation",
-        &[at(STATE_TRANSFER, "«self.look_again(states, effects)»;", "{ let _ = states; }")],
+        &[at(STATE_TRANSFER, "«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }")],
     ),
     one(
         "installed-in-the-middle-of-staged-ops",
@@ -302,16 +302,16 @@ pub(crate) const BUGS: &[Bug] = &[
         "log-trimmed-under-a-state",
         &[at(
             TRIMMING,
-            "let held = «sending.chain(filling).chain(installing).min()»;",
-            "sending.chain(filling).chain(installing).min().filter(|_| false)",
+            "let held = «outgoing.chain(incoming).chain(installing).min()»;",
+            "outgoing.chain(incoming).chain(installing).min().filter(|_| false)",
         )],
     ),
     one(
         "two-states-under-one-id",
-        &[at(SIMULATED_TRANSFER, "if «filling.boot != boot» &&", "filling.sender != sender")],
+        &[at(SIMULATED_TRANSFER, "if «incoming.boot != boot» &&", "incoming.sender != sender")],
     ),
     one(
         "state-goes-on-behind-what-is-missing",
-        &[at(SIMULATED_TRANSFER, "if «chunk.after != filling.through» {", "chunk.after < filling.through")],
+        &[at(SIMULATED_TRANSFER, "if «chunk.after != incoming.through» {", "chunk.after < incoming.through")],
     ),
 ];

@@ -17,7 +17,7 @@ pub fn planted(bug: &str) -> bool {
 
 const CRATE: &str = "protocol/src/lib.rs";
 
-/// The start and end of a chunk of text, in bytes.
+/// The start and end of a range of text, in bytes.
 type Range = (usize, usize);
 
 /// The name of a bug, and its wrong expression.
