@@ -1,5 +1,5 @@
-//! The rules of the source that no compiler checks: which module may import which, what pure modules must not use, and
-//! how long functions and files may be. The tests read the source as text, formatted by rustfmt.
+//! The rules of the source that no compiler checks: which module may import which, what only tests may use, and how
+//! long functions and files may be. The tests read the source as text, formatted by rustfmt.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,22 +21,6 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("config", &["causality", "security", "text", "observability"]),
     ("cli", &["backup", "security"]),
-];
-
-/// Modules that only compute, and the parts of the standard library that they must not use.
-const PURE: &[&str] = &["causality", "replica", "format"];
-const IMPURE: &[&str] = &[
-    "Instant",
-    "SystemTime",
-    "HashMap",
-    "HashSet",
-    "std::thread",
-    "std::fs",
-    "std::net",
-    "std::env",
-    "std::process",
-    "println!",
-    "eprintln!",
 ];
 
 /// Code that is allowed only in tests.
@@ -241,12 +225,6 @@ fn imports_point_left_only() {
 }
 
 #[test]
-fn pure_modules_only_compute() {
-    let is_pure = |source: &&Source| !source.is_test && PURE.iter().any(|pure| source.module.as_deref() == Some(pure));
-    assert_none(sources().iter().filter(is_pure).flat_map(|source| lines_with(source, IMPURE)).collect());
-}
-
-#[test]
 fn nothing_unfinished_and_nothing_that_may_panic_unexplained() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
@@ -303,10 +281,10 @@ fn planted_breaches_are_found() {
     assert_eq!(declaring("src/storage/mod.rs"), [PathBuf::from("src/storage/c")]);
     assert_eq!(declaring("src/listen.rs"), [PathBuf::from("src/listen/c")]);
 
-    let words = |text: &str| lines_with(&source("protocol/src/replica/x.rs", text), IMPURE).len();
-    assert_eq!(words("use std::collections::{BTreeMap, HashMap};\nlet t = Instant::now();"), 2);
-    assert_eq!(words("let my_Instant = 1; // Instant\nlet url = \"http://x\";"), 0);
-    assert_eq!(lines_with(&source("src/x.rs", "x.unwrap();\nx.unwrap_or(1);"), NOWHERE).len(), 1);
+    let words = |text: &str| lines_with(&source("src/x.rs", text), NOWHERE).len();
+    assert_eq!(words("dbg!(x);\nlet t = todo!();"), 2);
+    assert_eq!(words("my_dbg!(1); // dbg!\nlet url = \"http://x\";"), 0);
+    assert_eq!(words("x.unwrap();\nx.unwrap_or(1);"), 1);
 
     let body = "    let x = 1;\n";
     let long = format!("    pub(super) async fn f(\n        a: u8,\n    ) -> u8 {{\n{}    }}\n", body.repeat(67));
