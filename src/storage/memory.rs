@@ -13,7 +13,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use self::log::MemoryLog;
 use self::state_transfer::MemoryStateBuilder;
 use super::{
-    BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogHolds, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
+    BatchLimit, Damage, DiskSpace, Holds, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoredOp, check_order,
 };
 use crate::causality::{Ancestry, VersionVector};
@@ -26,14 +26,14 @@ use crate::replica::{
 #[derive(Clone)]
 pub struct MemoryStorage {
     disk: Arc<RwLock<MemoryDisk>>,
-    holds: LogHolds,
+    holds: Holds,
     log_id: LogId,
 }
 
 impl Default for MemoryStorage {
     fn default() -> Self {
         // Each `RandomState` has new keys, so each id is new.
-        Self { disk: Arc::default(), holds: LogHolds::default(), log_id: LogId(RandomState::new().hash_one(())) }
+        Self { disk: Arc::default(), holds: Holds::default(), log_id: LogId(RandomState::new().hash_one(())) }
     }
 }
 
@@ -137,7 +137,7 @@ impl Storage for MemoryStorage {
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError> {
         let mut disk = self.write()?;
         let MemoryDisk { log, ancestry, floor, .. } = &mut *disk;
-        let through = self.holds.lowest().map_or(through, |held| held.min(through));
+        let through = self.holds.lowest(|| through);
         for LogRun { vector, .. } in log.trim(through) {
             ancestry.join(floor, &vector);
         }

@@ -9,6 +9,7 @@ mod damage;
 mod disk;
 mod error;
 mod files;
+mod holds;
 mod memory;
 mod oplog;
 
@@ -16,17 +17,18 @@ pub use damage::Damage;
 pub use disk::{DirectoryBuilder, DiskOptions, DiskStorage};
 pub use error::{OpenError, StorageError};
 
+pub use holds::Hold as LogHold;
 pub use memory::MemoryStorage;
 
 pub use crate::replica::PeerState;
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::holds::Holds;
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Siblings};
 
@@ -139,50 +141,6 @@ pub struct LogRun {
     pub ended: Hlc,
     /// The version vector of all ops up to its end.
     pub vector: VersionVector,
-}
-
-/// Positions after which the log must keep all ops, each with the number of its holds.
-#[derive(Clone, Debug, Default)]
-struct LogHolds(Arc<Mutex<BTreeMap<u64, usize>>>);
-
-/// See [`Storage::hold_log`].
-#[derive(Debug)]
-pub struct LogHold {
-    position: u64,
-    holds: LogHolds,
-}
-
-impl LogHolds {
-    /// Holds the ops after a position. Reads the position under the lock, so that [`lowest`](Self::lowest) can't miss
-    /// it.
-    fn hold(&self, position: impl FnOnce() -> u64) -> LogHold {
-        let mut held = self.held();
-        let position = position();
-        *held.entry(position).or_default() += 1;
-        LogHold { position, holds: self.clone() }
-    }
-
-    /// The lowest position that is held.
-    fn lowest(&self) -> Option<u64> {
-        self.held().keys().next().copied()
-    }
-
-    fn held(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
-        // A panic can't leave the map inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for LogHold {
-    fn drop(&mut self) {
-        let mut held = self.holds.held();
-        if let Some(holders) = held.get_mut(&self.position) {
-            *holders -= 1;
-            if *holders == 0 {
-                held.remove(&self.position);
-            }
-        }
-    }
 }
 
 /// Size and free space of a disk, in bytes.

@@ -8,9 +8,6 @@ use super::FormatError;
 
 pub const CHECKSUM_BYTES: usize = 4;
 
-/// The size of a frame without its payload.
-pub const OVERHEAD_BYTES: usize = 1 + CHECKSUM_BYTES;
-
 /// The initial capacity: most frames fit, so their buffer never grows.
 const USUAL_BYTES: usize = 256;
 

@@ -49,7 +49,7 @@ pub(super) struct Compactor {
 
 struct CompactorShared {
     tree: AnyTree,
-    versions: Arc<ReadVersions>,
+    versions: ReadVersions,
     damage: DamageTracker,
     state: Mutex<CompactorState>,
     changed: Condvar,
@@ -73,7 +73,7 @@ struct CompactorState {
 }
 
 impl Compactor {
-    pub(super) fn start(tree: AnyTree, versions: Arc<ReadVersions>, damage: DamageTracker) -> io::Result<Self> {
+    pub(super) fn start(tree: AnyTree, versions: ReadVersions, damage: DamageTracker) -> io::Result<Self> {
         let state = Mutex::new(CompactorState { may_compact: true, ..CompactorState::default() });
         let shared = Arc::new(CompactorShared { tree, versions, damage, state, changed: Condvar::new() });
         let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };

@@ -26,7 +26,6 @@ use super::read_versions::{ReadVersion, ReadVersions};
 use super::{record, tables};
 use crate::causality::Ancestry;
 use crate::format;
-use crate::format::op::MAX_KEY_BYTES;
 use crate::replica::{Checkpoint, Siblings};
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
@@ -35,11 +34,11 @@ const MAX_OPEN_FILES: usize = 256;
 
 pub(super) struct Engine {
     // Dropped first: that ends the threads that use the tree.
-    compactor: Compactor,
+    pub(super) compactor: Compactor,
     tree: AnyTree,
     /// The sequence number of the next write. Compactions take numbers from it, too.
     seqno: SequenceNumberCounter,
-    versions: Arc<ReadVersions>,
+    versions: ReadVersions,
     write_buffer_bytes: u64,
     /// The number of tombstones in the write buffer.
     tombstones: AtomicU64,
@@ -72,7 +71,7 @@ impl Engine {
         let tree =
             config(path, &seqno, options).open().map_err(|error| engine_error(&path.display().to_string(), error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
-        let versions = Arc::new(ReadVersions::new(seqno.clone()));
+        let versions = ReadVersions::new(seqno.clone());
         let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let (write_buffer_bytes, tombstones) = (options.write_buffer_bytes, AtomicU64::new(0));
@@ -82,10 +81,6 @@ impl Engine {
     /// The read version after the last write. Call only between writes.
     pub(super) fn now(&self) -> ReadVersion {
         self.versions.now()
-    }
-
-    pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
-        self.compactor.wait_for_room()
     }
 
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
@@ -134,20 +129,6 @@ impl Engine {
         tombstones > 0 && self.compactor.needs_full_compaction(tombstones)
     }
 
-    pub(super) fn full_compactions(&self) -> u64 {
-        self.compactor.full_compactions()
-    }
-
-    /// Notes that the tables hold the state as of that position.
-    pub(super) fn has_checkpoint(&self, position: u64) {
-        self.compactor.has_checkpoint(position);
-    }
-
-    /// The positions of the last flushed checkpoint and the last sealed one.
-    pub(super) fn checkpoints(&self) -> (u64, u64) {
-        self.compactor.checkpoints()
-    }
-
     pub(super) fn tree(&self) -> &AnyTree {
         &self.tree
     }
@@ -157,24 +138,13 @@ impl Engine {
     pub(super) fn plant(&self, key: &[u8], value: Vec<u8>) {
         self.tree.insert(key, value, self.seqno.next());
         self.seal_without_checkpoint();
-        self.wait_for_flush().expect("upkeep goes well");
-    }
-
-    /// Waits until the tables have no tombstones.
-    #[cfg(test)]
-    pub(super) fn wait_for_full_compaction(&self) -> Result<(), StorageError> {
-        self.compactor.wait_for_full_compaction()
+        self.compactor.wait_for_flush().expect("the flush succeeds");
     }
 
     /// The memory that write buffers take, including flushed ones that somebody may still read.
     #[cfg(test)]
     pub(super) fn buffered_bytes(&self) -> u64 {
         self.tree.version_memtable_size_sum()
-    }
-
-    /// Waits until all sealed write buffers are flushed.
-    pub(super) fn wait_for_flush(&self) -> Result<(), StorageError> {
-        self.compactor.wait_for_flush()
     }
 
     pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
@@ -184,16 +154,6 @@ impl Engine {
     /// The value before the write with that number.
     pub(super) fn get_before(&self, key: &[u8], seqno: SeqNo) -> Result<Option<UserValue>, StorageError> {
         self.track_damage(self.tree.get(key, seqno).map_err(table_error))
-    }
-
-    pub(super) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
-        if key.len() > MAX_KEY_BYTES {
-            return Ok(Siblings::default());
-        }
-        match self.get(version, key.as_bytes())? {
-            Some(bytes) => self.track_damage(self.decode(version, key, &bytes)),
-            None => Ok(Siblings::default()),
-        }
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.

@@ -52,7 +52,7 @@ use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files;
 use super::oplog::{self, Appender, OpLog};
 use super::{
-    BatchLimit, DiskSpace, LogHold, LogHolds, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState, Snapshot,
+    BatchLimit, DiskSpace, Holds, LogHold, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, check_order,
 };
 use crate::causality::{Ancestry, Dot, VersionVector};
@@ -94,9 +94,7 @@ impl DiskOptions {
             segment_bytes: 64 << 20,
         }
     }
-}
 
-impl DiskOptions {
     /// Sets the file size for a log that is trimmed to about so many bytes.
     pub fn with_log_limit(self, bytes: u64) -> Self {
         Self { segment_bytes: (bytes / 16).clamp(1 << 20, 64 << 20), ..self }
@@ -167,7 +165,7 @@ impl DiskStorage {
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
-        let shared = SharedParts { log, holds: LogHolds::default(), published, newest };
+        let shared = SharedParts { log, holds: Holds::default(), published, newest };
         let commits = Mutex::new(CommitState { appender, keys, checkpoint, ancestry, floor, failed: false });
         let path = path.to_owned();
         Ok((Self { log_id, shared, commits, generations, path }, recovered))
@@ -188,7 +186,7 @@ impl DiskStorage {
 impl CommitState {
     fn write(&mut self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
         let Self { appender, keys, checkpoint: before, ancestry, floor, .. } = self;
-        keys.engine().wait_for_room()?;
+        keys.engine().compactor.wait_for_room()?;
         let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
         // Readers don't see the changes before the next snapshot is published.
         if change(keys, appends, checkpoint) {
@@ -330,11 +328,11 @@ impl Storage for DiskStorage {
         }
         // The present snapshot still reads the tables from before the last full compaction.
         self.publish(&commits);
-        let through = self.shared.holds.lowest().map_or(through, |held| held.min(through));
+        let through = self.shared.holds.lowest(|| through);
         let ends = self.shared.log.runs().into_iter().map(|run| run.last).take_while(|last| *last <= through);
         let Some(wanted) = ends.last() else { return Ok(floor.clone()) };
         // A restart replays the ops that are not in tables yet, so the log must keep them.
-        let (flushed_position, sealed_position) = keys.engine().checkpoints();
+        let (flushed_position, sealed_position) = keys.engine().compactor.checkpoints();
         if wanted > sealed_position {
             keys.engine().seal(checkpoint);
         }
@@ -354,11 +352,11 @@ impl Storage for DiskStorage {
             commits.rotate(position, base)?;
         }
         let CommitState { keys, checkpoint, .. } = &*commits;
-        if keys.engine().checkpoints().1 < through {
+        if keys.engine().compactor.checkpoints().1 < through {
             keys.engine().seal(checkpoint);
         }
-        if keys.engine().checkpoints().0 < through {
-            keys.engine().wait_for_flush()?;
+        if keys.engine().compactor.checkpoints().0 < through {
+            keys.engine().compactor.wait_for_flush()?;
         }
         commits.drop_log(&self.shared.log, through)
     }

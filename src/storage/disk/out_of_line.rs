@@ -79,7 +79,16 @@ impl Engine {
 
     /// Decodes a key's record and loads its out-of-line values.
     pub(super) fn decode(&self, version: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
-        let siblings = decode(key, record)?;
+        self.with_values(version, key, decode(key, record)?)
+    }
+
+    /// The siblings of a key, with all their values.
+    pub(super) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+        let siblings = self.siblings_in_line(version, key)?;
+        self.track_damage(self.with_values(version, key, siblings))
+    }
+
+    fn with_values(&self, version: &ReadVersion, key: &str, siblings: Siblings) -> Result<Siblings, StorageError> {
         if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, version.seqno) }
     }
 

@@ -35,7 +35,7 @@ pub(super) fn recover(
         let problem = format!("its op log has positions {first} to {last}, its keys are as of position {after}");
         return Err(StorageError::damaged("the store", problem));
     }
-    engine.has_checkpoint(after);
+    engine.compactor.has_checkpoint(after);
     let recent = Hlc::at(WallMs(checkpoint.hlc.wall().0.saturating_sub(REPEATS_MS)));
     let from = log.position_before(recent, RECENT_BYTES)?.min(after);
     let recovered = Recovered { checkpoint, ancestry, keyed: KeyedOps::default(), floor: VersionVector::new() };

@@ -51,7 +51,7 @@ impl<'a> ReplayedChanges<'a> {
 
     /// Writes the changes, once there is room. Returns whether the write buffer is full.
     pub(super) fn write(&mut self) -> Result<bool, StorageError> {
-        self.engine.wait_for_room()?;
+        self.engine.compactor.wait_for_room()?;
         let states = std::mem::take(&mut self.states);
         let states = states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         let (conflicts, records) = (std::mem::take(&mut self.conflicts), std::mem::take(&mut self.records));

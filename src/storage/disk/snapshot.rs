@@ -28,7 +28,7 @@ impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
-        let (full_compactions, version) = (keys.engine().full_compactions(), keys.engine().now());
+        let (full_compactions, version) = (keys.engine().compactor.full_compactions(), keys.engine().now());
         Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
     }
 
@@ -65,7 +65,7 @@ impl DiskSnapshot {
     /// Whether readers skip tombstones that a newer snapshot does not have, or soon will not have.
     pub(super) fn has_many_tombstones(&self) -> bool {
         let engine = self.keys.engine();
-        self.full_compactions != engine.full_compactions() || engine.has_many_tombstones()
+        self.full_compactions != engine.compactor.full_compactions() || engine.has_many_tombstones()
     }
 
     /// The position of the last op that it includes.
@@ -88,9 +88,7 @@ impl DiskSnapshot {
             None => self.keys.engine().siblings(&self.version, key),
         }
     }
-}
 
-impl DiskSnapshot {
     /// The records whose keys are `kind` and a client's key with the prefix, after `after`.
     fn records(
         &self,

@@ -20,7 +20,7 @@ use crate::causality::VersionVector;
 use crate::format;
 use crate::replica::{Checkpoint, IncomingState, InstalledState, Key, Siblings};
 use crate::storage::oplog::{self, OpLog};
-use crate::storage::{BatchLimit, LogHold, LogHolds, MergeBase, PeerState, StateBuilder, StorageError, StoredOp};
+use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StateBuilder, StorageError, StoredOp};
 
 /// Keys that are written to the engine at once.
 const MAX_KEYS_PER_WRITE: usize = 1_024;
@@ -42,7 +42,7 @@ pub(super) struct DiskStateBuilder {
 #[derive(Clone)]
 pub(super) struct SharedParts {
     pub(super) log: Arc<OpLog>,
-    pub(super) holds: LogHolds,
+    pub(super) holds: Holds,
     /// As of the last commit.
     pub(super) published: Arc<ArcSwap<DiskSnapshot>>,
     /// The number of the newest generation.
@@ -132,7 +132,7 @@ impl DiskStateBuilder {
         let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
         let engine = self.generation.engine();
         engine.seal(&stored);
-        engine.wait_for_flush()?;
+        engine.compactor.wait_for_flush()?;
         Ok((self.generation, installed, stored))
     }
 }
@@ -155,7 +155,7 @@ impl StateBuilder for DiskStateBuilder {
         let replayed = self.replay_to(self.shared.published.load().position())?;
         // Installing the state flushes all of it. This leaves little for then.
         self.generation.engine().seal_without_checkpoint();
-        self.generation.engine().wait_for_flush()?;
+        self.generation.engine().compactor.wait_for_flush()?;
         Ok(replayed)
     }
 }
@@ -176,7 +176,7 @@ impl PendingKeys<'_> {
         let mut conflicts = ConflictChanges::default();
         self.states.iter().for_each(|(key, siblings)| conflicts.note_new(key, siblings));
         let states = self.states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
-        self.engine.wait_for_room()?;
+        self.engine.compactor.wait_for_room()?;
         let is_full = self.engine.write(CommitChanges { states, conflicts, ..CommitChanges::default() });
         self.states.clear();
         seal_if_full(self.engine, is_full)
@@ -187,7 +187,7 @@ impl PendingKeys<'_> {
 fn seal_if_full(engine: &Engine, is_full: bool) -> Result<(), StorageError> {
     if is_full {
         // Two buffers are enough, because the present state has its own.
-        engine.wait_for_flush()?;
+        engine.compactor.wait_for_flush()?;
         engine.seal_without_checkpoint();
     }
     Ok(())

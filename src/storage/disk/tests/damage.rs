@@ -27,7 +27,7 @@ fn store() -> (OnDisk, DiskStorage, Log) {
     for counter in 1..=3 {
         log.write(&store, OWN.dot(counter), &[("k", Some("v")), ("other", Some("v"))]);
     }
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     (directory, store, log)
 }
 
@@ -185,7 +185,7 @@ fn keys_that_went_back_are_brought_up_to_the_log() {
     let older = contents(&directory_of_keys);
     let (store, _) = open_in_chunks(&directory).unwrap();
     log.write(&store, OWN.dot(4), &[("k", Some("newer")), ("other", None)]);
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     drop(store);
     fs::remove_dir_all(&directory_of_keys).unwrap();
     for (file, bytes) in older {

@@ -40,7 +40,7 @@ fn an_upgraded_log_goes_on_and_is_trimmed() {
     log.write(&store, origin(5, 5).dot(1), &[("new", Some("v"))]);
     let runs = store.log_runs();
     assert_eq!((runs.len(), runs[0].last, &runs[0].vector), (1, 4, &old.vector));
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     assert_eq!(store.trim(4).unwrap(), old.vector);
     drop(store);
     let (store, recovered) = open();

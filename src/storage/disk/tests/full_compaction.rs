@@ -33,7 +33,7 @@ fn many_tombstones_are_dropped() {
         put(&store, &mut log, None);
         assert!(store.has_many_tombstones());
         trim(&store);
-        keys(&store).engine().wait_for_full_compaction().unwrap();
+        keys(&store).engine().compactor.wait_for_full_compaction().unwrap();
         trim(&store);
         assert!(!store.has_many_tombstones());
     }
@@ -51,7 +51,7 @@ fn tombstones_from_before_a_start_are_dropped_after_it() {
     drop(store);
     let (store, _) = directory.open();
     trim(&store);
-    keys(&store).engine().wait_for_full_compaction().unwrap();
+    keys(&store).engine().compactor.wait_for_full_compaction().unwrap();
     assert!(store.snapshot().unwrap().keys("", None, 9).unwrap().is_empty());
 }
 
@@ -64,6 +64,6 @@ fn an_older_snapshot_still_reads_the_deleted_keys() {
     let before = store.snapshot().unwrap();
     put(&store, &mut log, None);
     trim(&store);
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     assert_eq!(before.keys("", None, usize::MAX).unwrap().len() as u64, KEYS);
 }

@@ -16,7 +16,7 @@ fn write_buffers_leave_memory_once_they_are_tables_though_nobody_reads() {
     for key in 0..64_u8 {
         engine.write(CommitChanges { records: vec![(vec![key], Some(value.clone()))], ..CommitChanges::default() });
         engine.seal_without_checkpoint();
-        engine.wait_for_flush().unwrap();
+        engine.compactor.wait_for_flush().unwrap();
         most = most.max(engine.buffered_bytes());
     }
     assert!(most < 4 * value.len() as u64, "{most} bytes");

@@ -29,7 +29,7 @@ fn store(directory: &OnDisk, options: DiskOptions, keys_written: &[&str]) -> (Di
     for (key, counter) in keys_written.iter().zip(1..) {
         log.write(&store, OWN.dot(counter), &[(key, Some(key))]);
         // A snapshot reads from memory what is flushed after it, so the flush must end before the next commit.
-        keys(&store).engine().wait_for_flush().unwrap();
+        keys(&store).engine().compactor.wait_for_flush().unwrap();
     }
     (store, log)
 }
@@ -79,7 +79,7 @@ fn damaged_keys_are_noted_and_had_again_from_a_peer_and_the_log() {
     // Commits go on, although compaction finds the damage.
     for counter in 4..40 {
         log.write(&store, OWN.dot(counter), &[("later", Some("later"))]);
-        keys(&store).engine().wait_for_flush().unwrap();
+        keys(&store).engine().compactor.wait_for_flush().unwrap();
     }
     let (state, had) = peer(&["first key", "second key"]);
     let mut builder = store.begin_state(state, MergeBase::Log).unwrap();
@@ -167,7 +167,7 @@ fn a_bit_that_flips_anywhere_is_noticed_or_does_not_matter() {
     let directory = OnDisk::new();
     let (store, mut log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
     log.write(&store, OWN.dot(4), &[("last", Some("last"))]);
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     drop(store);
     let scratch = directory.0.path().join("scratch");
     let (mut opened, mut refused) = (0, 0);

@@ -28,7 +28,7 @@ fn a_trim_that_was_cut_off_leaves_a_log_that_begins_later() {
         log.write(&store, own.dot(counter), &[("k", Some("v"))]);
         vectors.push(log.checkpoint.vector.clone());
     }
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     drop(store);
     let files = (1..5).flat_map(|position| ["index", "ops"].map(|ending| format!("store/log/{position:020}.{ending}")));
     for (gone, file) in files.enumerate() {
@@ -55,7 +55,7 @@ fn what_a_start_does_again_is_not_trimmed() {
     assert!(store.trim(4).unwrap().is_empty());
     assert_eq!(store.ops_after(0, ALL).unwrap().len(), 5);
     // The first trim has started a flush.
-    keys(&store).engine().wait_for_flush().unwrap();
+    keys(&store).engine().compactor.wait_for_flush().unwrap();
     assert_eq!(store.trim(4).unwrap().get(own), 4);
     assert_eq!(store.ops_after(0, ALL).unwrap().len(), 1);
     drop(store);
