@@ -1,7 +1,10 @@
 //! Storage: an op log and an embedded engine behind the trait [`Storage`].
 //!
-//! Promises: a commit is atomic, and durable before any reader sees it. A snapshot shows the whole state as of one
-//! commit. A record that can't be read is an error, never "not found". Must not decide anything about causality.
+//! A commit is atomic, and durable before any reader sees it. A snapshot shows the whole state as of one commit. A
+//! record that can't be read is an error, never "not found".
+//!
+//! A node uses [`DiskStorage`]; tests also use [`MemoryStorage`]. Both pass the tests in `conformance`. This module
+//! must not decide anything about causality.
 
 #[cfg(test)]
 mod conformance;
@@ -58,8 +61,7 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// is any). Leaves out ops before the [start of the log](Self::log_start).
     fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError>;
 
-    /// The log has every op after this position. It is the one before the first op or, if a state was installed since,
-    /// the position of that state.
+    /// Returns the position after which the log has every op. Trimming and installing a state move it forward.
     fn log_start(&self) -> u64;
 
     /// The parts of the log that can be dropped, oldest first: all but the one that ops are appended to.
@@ -87,13 +89,13 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn hold_log(&self) -> LogHold;
 
     /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
-    /// nothing of it before it is installed. States that were begun earlier can't be installed any more.
+    /// nothing of it before it is installed. Earlier builders become invalid.
     fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError>;
 
     /// Brings a built state up to the end of the log and replaces the present state with it. The change is atomic, also
     /// on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
-    /// continues with the old state. If the log is broken, too, so that all later commits fail, a restart may find
-    /// either.
+    /// continues with the old state. If the error also broke the log, all later commits fail, and a restart may find
+    /// either state.
     fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError>;
 
     fn log_id(&self) -> LogId;
@@ -126,7 +128,7 @@ pub trait StateBuilder: Any + Send {
     fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) -> Result<(), StorageError>;
 
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
-    /// Call after the last [`put`](Self::put). Returns the number of ops: few, if the last call was just before.
+    /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
     fn catch_up(&mut self) -> Result<u64, StorageError>;
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A **dot** names one op: its **origin** (a node and one *incarnation* of its counter) and a counter without gaps. A
 //! **version vector** says which ops a state includes. **Ancestry** removes the entries of a node's earlier
-//! incarnations from the vector, which so keeps one entry per node however often nodes restart. A **causal context** is
-//! what a client has seen. The **hybrid clock** is for people and for `resolve=newest`; it orders no ops.
+//! incarnations from the vector. So the vector keeps one entry per node, even after many restarts. A **causal context**
+//! is what a client has seen. The **hybrid clock** is for people and for `resolve=newest`; it orders no ops.
 //!
 //! This module only computes: it has no I/O, no clock, no randomness and no unordered collections. It must not import
 //! anything else of this crate.

@@ -1,7 +1,7 @@
-//! A backup: a node's whole state as of one instant, in one file.
+//! A backup: a node's whole state as of one commit, in one file.
 //!
-//! A backup consists of parts: a head, the keys in order, an end. Each part is a frame behind its length (4 bytes,
-//! little endian). The end has a hash of all bytes before it, which reveals lost, repeated or moved parts.
+//! A backup consists of parts: a head, the keys in order, an end. Each part is a frame, preceded by its length (4
+//! bytes, little endian). The end has a hash of all bytes before it, which reveals lost, repeated or moved parts.
 
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};

@@ -1,5 +1,5 @@
-//! Node reports, which nodes send each other for people to see, and the requests for them. No node decides anything by
-//! them. Times are in milliseconds since 1970, by the reporting node's clock.
+//! Node reports, which nodes send each other for people to see, and the requests for them. Replication does not depend
+//! on them. Times are in milliseconds since 1970, by the reporting node's clock.
 
 use minicbor::{Decode, Encode};
 

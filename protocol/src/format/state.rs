@@ -21,7 +21,7 @@ pub struct TransferChunk {
     pub push: Push,
     /// The id of the state transfer.
     pub transfer: u64,
-    /// The chunk begins behind this key; with `None`, at the first key.
+    /// The chunk begins after this key; with `None`, at the first key.
     pub after: Option<Key>,
     /// Describes the whole state; only the first chunk has it.
     pub head: Option<StateHead>,
@@ -57,7 +57,7 @@ pub enum ChunkOutcome {
         /// The node whose state it is busy with; the receiver itself if it can't use this one.
         with: NodeId,
     },
-    /// The receiver has all keys up to this one, and wants those behind it. `None`: it has none, and wants all.
+    /// The receiver has all keys up to this one, and wants those after it. `None`: it has none, and wants all.
     UpTo(Option<Key>),
     /// The receiver has the whole state, or already had all its ops.
     All,
@@ -128,8 +128,8 @@ enum ChunkOutcomeDto<'a> {
     All,
 }
 
-/// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins behind
-/// the key `after`; the first chunk has a `head` instead.
+/// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins after the
+/// key `after`; the first chunk has a `head` instead.
 pub fn encode_chunk(
     push: &Push,
     transfer: u64,
@@ -149,8 +149,8 @@ pub fn encode_chunk(
     dto::seal(VERSION, &dto)
 }
 
-/// Decodes a chunk. Its keys must be in order and behind `after`, only the last chunk may have no keys, and only the
-/// first has a head.
+/// Decodes a chunk. Its keys must be in order and greater than `after`, only the last chunk may have no keys, and only
+/// the first has a head.
 pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
     let dto: ChunkDto<'_> = dto::open(CHUNK, VERSION, bytes)?;
     let malformed = |problem: &str| Err(FormatError::malformed(CHUNK, problem));
@@ -199,7 +199,7 @@ pub(super) fn write_keys(keys: &[(String, impl AsRef<[u8]>)]) -> Vec<KeyDto<'_>>
     keys.iter().map(|(key, siblings)| KeyDto { key, siblings: siblings.as_ref().into() }).collect()
 }
 
-/// Decodes keys, which must be in order and behind `after`. `what` names the record in errors.
+/// Decodes keys, which must be in order and greater than `after`. `what` names the record in errors.
 pub(super) fn read_keys(
     what: &'static str,
     after: Option<&str>,

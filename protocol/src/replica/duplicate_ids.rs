@@ -2,13 +2,13 @@
 //! have one id. Peers accept the ops of both, because their dots differ, but operators should know.
 //!
 //! A restarted process looks much the same: pushes of its previous run may arrive late, twice and out of order. So a
-//! claim needs proof that both processes were alive at the same time. Statements are numbered, and a push names the
-//! statement in the last answer that its sender got: its *echo*. An echo proves that the sender was alive after that
-//! statement was made.
+//! node *claims* a duplicate id only with proof that both processes were alive at the same time. Statements are
+//! numbered, and a push names the statement in the last answer that its sender got: its *echo*. An echo proves that the
+//! sender was alive after that statement was made.
 //!
 //! For each run ([`ProcessRun`]) of an id, a receiver remembers its own last statement from before it first heard that
-//! run: the *mark*. If two runs have each echoed a statement newer than the other's mark, each was alive after the
-//! other had begun, so at some time both were. A run and its successor can never both do this.
+//! run: the *mark*. If run A echoes a statement that is newer than the mark of run B, then A was alive after B started.
+//! If the reverse is also true, both were alive at the same time. A restart can't cause this.
 //!
 //! A claim holds for [`PROOF_MS`] after the newest proof that both are alive. The node that has the proof tells both
 //! processes in its answers.

@@ -1,4 +1,10 @@
-//! One peer: what this node knows of it, what it sent to it, when to retry, and what to send now.
+//! The link to one peer: it tracks the peer's progress, and decides what to send and when.
+//!
+//! A link has no queue, and at most one message in flight. When the link is free, the replica compares its own version
+//! vector with the peer's newest statement. It sends the missing ops from the log, or a chunk of a state transfer if
+//! the log no longer has them. If nothing is missing, it sends a digest from time to time.
+//!
+//! After a failure, the link sends only digests, with growing pauses, until the peer answers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,7 +24,7 @@ const FIRST_RETRY_MS: u64 = 50;
 /// A time that never comes: nothing is due until an event.
 pub(super) const NEVER: MonoMs = MonoMs(u64::MAX);
 
-/// Ops that the peer took but did not deliver are sent again after this long without progress, because the peer's
+/// Ops that the peer buffered but did not deliver are sent again after this long without progress, because the peer's
 /// delivery buffer is volatile.
 const RESEND_AFTER_MS: u64 = 1_000;
 
@@ -43,12 +49,12 @@ pub(super) struct Link {
     /// Ops that the peer took but its newest statement does not include.
     sent: BTreeMap<Origin, SentOps>,
     in_flight: bool,
-    /// Whether the message under way was meant to carry ops.
+    /// Whether the message in flight was meant to carry ops.
     with_ops: bool,
-    /// Whether it is a chunk of this node's state.
+    /// Whether the message in flight is a chunk of a state transfer.
     with_state: bool,
     failures: u32,
-    /// Pushes with ops that failed in a row, whatever digests between them did.
+    /// How many pushes with ops failed in a row. Digests between them do not count.
     refusals: u32,
     retry_at: MonoMs,
     /// The earliest time to offer this node's state.
@@ -76,8 +82,8 @@ pub(super) struct Link {
 #[derive(Clone, Copy, Debug)]
 struct SentOps {
     last: u64,
-    /// When the peer took the first of these ops. Resends count from here, not from [`OriginLag::since`]: that may be
-    /// long ago, and then each answer would cause one.
+    /// When the peer took the first of these ops. The resend timer starts here. [`OriginLag::since`] may be long ago,
+    /// and would cause a resend after each answer.
     since: MonoMs,
 }
 
@@ -142,7 +148,7 @@ impl Link {
             implied.retain(|dot| !ancestry.covers(&statement.vector, *dot));
         }
         let boot = statement.boot;
-        // An old statement of another boot: `take_if` removed one of the same boot.
+        // If a statement is still there, it belongs to another boot: the peer has restarted.
         if let Some(old) = self.progress.replace(PeerProgress::new(statement, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
             self.old_boots.push_back(old.statement.boot);
@@ -241,7 +247,7 @@ impl Replica {
         }
     }
 
-    /// Notes that what each peer should get may have changed.
+    /// Marks all links as due, so that the replica decides again what to send.
     pub(super) fn touch_all_links(&mut self) {
         self.links.iter_mut().for_each(Link::touch);
     }
@@ -409,7 +415,7 @@ impl Replica {
         }
     }
 
-    /// The message under way was answered or failed. `failures` counts failures in a row.
+    /// The message in flight was answered or failed. `failures` counts failures in a row.
     fn ended(&mut self, id: LinkId, failures: u32) {
         let link = &mut self.links[id.0];
         link.in_flight = false;

@@ -1,5 +1,5 @@
 //! The messages between replicas. Ops travel only in a [`Push`], and only to the address of the node that needs them. A
-//! [`PushAnswer`] carries acknowledgements and facts, never ops, keys or values.
+//! [`PushAnswer`] carries only the receiver's progress, never ops, keys or values.
 
 use std::borrow::Cow;
 use std::sync::Arc;

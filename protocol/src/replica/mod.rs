@@ -1,27 +1,28 @@
 //! The replica: one node's part of the protocol, as a pure state machine.
 //!
-//! [`Replica::handle`] takes an [`Input`] and its time, and returns [`Effect`]s to be carried out in order. The same
-//! code runs in production and in tests that simulate a cluster. This module must not use a clock, randomness, a
-//! thread, a socket, a file, or the order of a hash map.
+//! [`Replica::handle`] takes an [`Input`] and its time, and returns [`Effect`]s. The caller (the *shell*) carries them
+//! out in order. The same code runs in production and in tests that simulate a cluster. This module must not use a
+//! clock, randomness, a thread, a socket, a file, or the order of a hash map.
 //!
 //! # Stage, persist, apply
 //!
-//! The replica *stages* a client's write, and a peer's op as soon as its dependencies are staged. Staging gives the op
-//! the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op to storage.
-//! One commit makes everything appended so far durable, together with a [`Checkpoint`]. On [`Input::Persisted`] the
-//! replica *applies* the op: it becomes visible, and is acknowledged and sent. So there are two version vectors.
-//! `staged` decides what can be delivered and what a new write knows. `applied` is what readers, peers and clients are
-//! told. Nothing visible runs ahead of the disk. (See [`staging`].)
+//! The replica *stages* a client's write at once. It stages a peer's op as soon as its dependencies are staged. Staging
+//! gives the op the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op
+//! to storage. One commit makes everything appended so far durable, together with a [`Checkpoint`]. On
+//! [`Input::Persisted`] the replica *applies* the op: it becomes visible, and is acknowledged and sent. So there are
+//! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
+//! Clients and peers see only `applied`, so they never see an op that is not durable. (See [`staging`].)
 //!
-//! Key states live in the store. The replica reads them through [`KeyStates`] and keeps only those that are staged but
-//! not yet persisted.
+//! A *key state* is the set of a key's [`Siblings`]. The store holds the key states. The replica reads them through
+//! [`KeyStates`] and keeps only those that are staged but not yet persisted.
 //!
 //! # Causal delivery
 //!
-//! An op depends on the previous op of its origin, and on the entries of its writer's version vector that changed since
-//! that previous op. Until all of these are staged, the op waits in a bounded, volatile buffer ([`delivery`]). A full
-//! buffer never refuses an op whose dependencies are staged. An op that would have to wait is refused if the buffer is
-//! full, and the answer names the missing ops. By causality the sender has them, and sends them first.
+//! An op depends on everything that its node had when it accepted the write. To stay small, the op lists only the
+//! dependencies that are new since the previous op of its origin. Until that previous op and the listed ones are
+//! staged, the op waits in a bounded, volatile buffer ([`delivery`]). If the buffer is full, the replica refuses only
+//! ops that would have to wait, and its answer names the missing dependencies. The sender has them, because it has the
+//! op, and sends them first.
 //!
 //! # Push only
 //!
@@ -31,12 +32,11 @@
 //! # Anti-entropy
 //!
 //! Each peer has a [`link`]. After every event that may give this node something to send, the replica compares its own
-//! state with the peer's newest statement. A statement *replaces* the previous one, because the vector of a restored
-//! node goes back.
+//! state with the peer's newest statement. A new statement *replaces* the previous one. The two are never merged,
+//! because a node that was restored from a backup has fewer ops than before.
 //!
-//! This node offers its own ops at once, with at most one push under way to each peer. It forwards another node's ops
-//! only if the peer made no progress on their origin for `forward_after_ms` because this means that the direct path is
-//! broken.
+//! This node offers its own ops at once, with at most one push in flight to each peer. It forwards another node's ops
+//! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
 //!
 //! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. Peers that
 //! make progress or lack nothing are asked in turn: at most `digests_an_interval` of them in each interval. So the
@@ -45,25 +45,29 @@
 //!
 //! # State transfer
 //!
-//! The log is trimmed. Of its old ops, only their version vector is left, the *floor*. A peer that lacks ops below the
+//! A node trims old ops from its log and keeps only their version vector, the *floor*. A peer that lacks ops below the
 //! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
-//! into its own and continues from the result ([`state_transfer`]).
+//! into its own and *installs* the result ([`state_transfer`]).
 //!
 //! # Idempotency
 //!
-//! A write may carry an idempotency key. The op keeps the key, so every node that has the op can answer a repeated
-//! request with it, for a bounded time ([`idempotency`]).
+//! A write may carry an idempotency key. The op keeps the key, so every node that has the op recognizes a repeated
+//! request, for a limited time ([`idempotency`]).
 //!
 //! # Versions
 //!
-//! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a peer
-//! is sent nothing that it does not understand ([`Protocol`]).
+//! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a node
+//! sends a peer only what the peer understands ([`Protocol`]).
 //!
 //! # Incarnations
 //!
-//! After a start, a node opens a new random incarnation of its counter at its first write. It also opens one if its
-//! version vector contains another incarnation of the same node: this node was restored from an older copy, or another
-//! process uses a copy of its volume. The first op names the other entries as parents; see [`Ancestry`]. Every node
+//! A node numbers its ops with a counter. An old copy of its disk would use the same numbers again. So the first write
+//! after each start opens a new *incarnation*: a counter with a random name, which starts at 1.
+//!
+//! A node also opens an incarnation after it has received ops with its own node id that it did not have. This happens
+//! if it was restored from an older copy, or if another process uses a copy of its volume.
+//!
+//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`Ancestry`]. Every node
 //! remembers incarnations for ever, so each node limits how many it opens. The limit applies only to its own writes. If
 //! two live processes have the same node id, both are told ([`duplicate_ids`]).
 

@@ -67,8 +67,8 @@ impl Replica {
         }
     }
 
-    /// Returns the key of an entry as it is before the op. It has so many `siblings`, and `stay` of them are not replaced.
-    /// Only these must be read.
+    /// Returns the key of an entry as it is before the op. The key has `siblings` siblings, and the op keeps `stay` of
+    /// them. If it keeps none, nothing is read.
     pub(super) fn before(
         &self,
         entry: &Entry,

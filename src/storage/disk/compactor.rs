@@ -1,9 +1,9 @@
 //! Background work of the engine, on two threads: one flushes write buffers to tables, the other compacts tables.
 //!
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
-//! memory and the number of tables that a read looks into stay bounded. A damaged table is noted and ends only
-//! compaction, as long as there are not too many tables. If many records are tombstones, which listings have to skip,
-//! all tables are compacted.
+//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction; commits
+//! continue until there are too many tables. If many records are tombstones, which listings have to skip, all tables
+//! are compacted.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,8 +29,8 @@ const MAX_L0_RUNS: usize = 20;
 const MAX_L0_RUNS_AFTER_DAMAGE: usize = 200;
 
 /// A deleted key leaves a tombstone, until all older tables are merged with it. A full compaction runs when there are
-/// at least so many tombstones, and one for so many records: so each deletion causes a bounded number of records to be
-/// rewritten.
+/// at least `MIN_TOMBSTONES`, and at least one per `RECORDS_PER_TOMBSTONE` records. This bounds the number of records
+/// that are rewritten per deletion.
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
 

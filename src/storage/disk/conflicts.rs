@@ -1,8 +1,8 @@
 //! Conflict records: one for each key that has more than one sibling, so that these are found without a scan of all
 //! keys.
 //!
-//! Conflicts are rare, so writes should not look up whether they end one. An op says what it replaces, which tells
-//! whether it may have ended a conflict.
+//! Conflicts are rare, so a write does not look up the conflict record. The siblings that an op replaces show whether
+//! it may have ended a conflict.
 
 use std::collections::BTreeMap;
 

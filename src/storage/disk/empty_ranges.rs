@@ -1,5 +1,5 @@
 //! Ranges of keys that hold nothing but tombstones. A listing that took long to cross such a range records it. Later
-//! listings start after it. A write into the range ends it there.
+//! listings start after it. A write into the range shortens the range to end at the written key.
 //!
 //! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
 

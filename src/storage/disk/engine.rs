@@ -1,8 +1,8 @@
-//! The engine: one LSM tree that holds the state of the keys. It has no journal; the op log is that.
+//! The engine: one LSM tree that holds the state of the keys. The op log serves as its write-ahead log.
 //!
 //! Writes go to a write buffer in memory. When the buffer is full, the checkpoint is added as its last record and the
-//! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of some commit, and say
-//! which.
+//! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
+//! checkpoint names that commit.
 
 use std::fs::File;
 use std::io;

@@ -4,10 +4,13 @@
 //! `store` holds `log` (the op log) and `keys` (the engine's files). Each state transfer replaces the keys by a new
 //! directory `keys.N` ([`generation`]).
 //!
-//! A commit is appended to the log and synced. Then the same thread changes the keys in memory (a second thread would
-//! cost more than it gains), and readers see the commit. The engine flushes the keys to disk later, each time with the
-//! whole state as of some commit. Opening the store replays the ops that the log has after that commit. So a commit
-//! needs only one sync, and opening notices if log and keys don't match.
+//! A commit is appended to the log and synced. Then the same thread changes the keys in memory, and readers see the
+//! commit. The engine flushes the keys to disk later, each time with the whole state as of some commit. Opening the
+//! store replays the ops that the log has after that commit. So a commit needs only one sync, and opening notices if
+//! log and keys don't match.
+//!
+//! There is no separate thread for syncs. With one, the keys could change during the sync, but the handover between the
+//! threads costs more than it saves: writes were 6 % slower in the benchmark.
 //!
 //! No other process may open the directory or change its files.
 

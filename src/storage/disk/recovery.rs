@@ -2,8 +2,8 @@
 //!
 //! The engine has the state as of some commit. Recovery replays the ops that the log has after it, and collects the
 //! idempotency keys of the last minutes. If the log begins later or ends earlier than the engine's commit, one of the
-//! two is from another store or incomplete (files restored apart). The store is then refused: it could show a state
-//! that never was.
+//! two is from another store or incomplete (for example, after they were restored separately). Opening then fails,
+//! because the store could show a state that never existed.
 
 use std::io;
 

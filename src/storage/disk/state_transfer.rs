@@ -153,7 +153,7 @@ impl StateBuilder for DiskStateBuilder {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
         let replayed = self.replay_to(self.shared.published.load().position())?;
-        // Installing the state flushes all of it. This leaves little for then.
+        // Flush now, so that the installation, which blocks commits, has little left to flush.
         self.generation.engine().seal_without_checkpoint();
         self.generation.engine().compactor.wait_for_flush()?;
         Ok(replayed)

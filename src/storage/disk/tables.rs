@@ -1,5 +1,5 @@
-//! Checks of the engine's files that the engine skips when it opens them. Without them, a flipped bit could make it
-//! take older tables for the newest and delete all others, or ask for more memory than there is.
+//! Checks of the engine's files that the engine skips when it opens them. Without them, a flipped bit could make the
+//! engine load an old list of tables and delete the newer tables, or run out of memory.
 //!
 //! `current` has 25 bytes, little endian: the number N of the newest version (8), the checksum of the file `vN`, which
 //! lists the tables (XXH3, 16), and a zero. The last 38 bytes of a table begin with `SFA!`, two bytes, a checksum (16)

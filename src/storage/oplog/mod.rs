@@ -1,19 +1,19 @@
 //! The op log: every op this node has, in order of arrival, in files that are only appended to.
 //!
 //! Promises: a commit is there as a whole or not at all, and durable once [`Appender::append`] returns. A read returns
-//! what was written, or an error. The log is also the store's journal: each start brings the keys up to its end
-//! ([`OpLog::replay`]). Must not know what ops do to keys.
+//! what was written, or an error. The log is also the store's journal: each start replays the ops that the keys lack
+//! ([`OpLog::replay`]). This module must not know what ops do to keys.
 //!
 //! The log is a directory of *segments* ([`segment`]). A segment begins with the state before it ([`Base`]), which also
 //! names the generation of the keys; the log can be trimmed up to there. Then come records ([`record`]): the ops of a
-//! commit, and one that ends it. A commit takes one write and one `fdatasync`. Files are filled with zeros ahead of it,
-//! so that a sync rarely has to make a new file length durable too. A full segment gets a *summary* beside it, so that
-//! a start reads only the last segment.
+//! commit, and one that ends it. A commit takes one write and one `fdatasync`. Files are preallocated with zeros, so
+//! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
+//! only the last segment.
 //!
 //! A power cut can leave any part of the commit that it interrupted. A commit begins only when the one before is on
-//! disk. So if a broken record is followed by a commit that began later, it was once whole: that is damage, and the log
-//! is refused. Otherwise it belongs to the last commit, which was never acknowledged, and is cut off. (Damage to the
-//! very last commit looks the same.)
+//! disk. So if a later commit follows a broken record, that record was once complete: the log is damaged, and opening
+//! fails. Otherwise the record belongs to the last commit, which was never acknowledged. Opening removes that commit.
+//! (Damage to the very last commit looks the same.)
 
 mod index;
 mod opening;

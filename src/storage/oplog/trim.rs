@@ -1,8 +1,8 @@
 //! Trimming: dropping runs from the front of the log.
 //!
-//! A run ends before a segment that has a base. So it is one segment, or, in a log of format 3, all that was there when
-//! this version first opened it. Files are deleted one by one, each durably before the next, so that no power cut
-//! leaves a gap.
+//! A run ends before a segment that has a base. Usually a run is one segment. Segments of format 3 have no base, so
+//! they form one run together. Files are deleted one by one, each durably before the next, so that no power cut leaves
+//! a gap.
 
 use std::sync::{Arc, PoisonError};
 

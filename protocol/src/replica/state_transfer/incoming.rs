@@ -1,5 +1,5 @@
-//! The receiving side of a state transfer: computes what the keys of the merged state hold, and what belongs to it
-//! besides the keys. The store decides where and how it keeps the keys.
+//! The receiving side of a state transfer: computes the siblings, the version vector and the totals of the merged
+//! state. The store decides where and how it keeps the keys.
 
 use std::cmp::Ordering;
 
@@ -14,23 +14,23 @@ pub struct PeerState {
     pub ancestry: Ancestry,
 }
 
-/// Why a peer's state, or a part of it, can't be used.
+/// Why a peer's state, or a chunk of it, can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidState {
     #[error("a part of a peer's state comes behind its end")]
     AfterEnd,
-    /// The part does not continue where the previous one ended, or is not sorted.
+    /// The chunk does not continue where the previous one ended, or is not sorted.
     #[error("a part of a peer's state is out of order")]
     OutOfOrder,
-    /// The part has a key without a name or without siblings.
+    /// The chunk has an empty key, or a key without siblings.
     #[error("a part of a peer's state has a key that can't be")]
     EmptyKey,
     #[error("a state is not whole: keys of the peer are missing")]
     Incomplete,
-    /// This node can use only its log, which together with the peer's state lacks ops that the node had.
+    /// This node's keys are damaged, and some of its ops are neither in its log nor in the peer's state.
     #[error("it lacks ops that this node's log does not have any more")]
     MissingOps,
-    /// The log lost this op, which is needed, after the transfer began.
+    /// The merge needs this op, but the log dropped it after the transfer began.
     #[error("the log does not have op {0} any more")]
     Gap(Dot),
 }
@@ -92,7 +92,7 @@ impl IncomingState {
         Ok(Self { position: 0, ..incoming })
     }
 
-    /// Returns the key after which the next part begins.
+    /// Returns the key after which the next chunk begins.
     pub fn through(&self) -> Option<&str> {
         match &self.through {
             KeyProgress::Key(key) => Some(key),
@@ -109,7 +109,7 @@ impl IncomingState {
         &self.ancestry
     }
 
-    /// Checks that the peer's next part may have these keys and end at `through` (`None`: at the end of the state).
+    /// Checks that the peer's next chunk may have these keys and end at `through` (`None`: at the end of the state).
     pub fn check(&self, keys: &[(Key, Siblings)], through: Option<&str>) -> Result<(), InvalidState> {
         if self.through == KeyProgress::All {
             return Err(InvalidState::AfterEnd);
@@ -127,7 +127,7 @@ impl IncomingState {
         Ok(())
     }
 
-    /// Merges one part: this node's keys and the peer's, both in order. Calls `emit` for each key that has siblings
+    /// Merges one chunk: this node's keys and the peer's, both in order. Calls `emit` for each key that has siblings
     /// afterwards.
     pub fn merge<E>(
         &mut self,

@@ -1,11 +1,12 @@
 //! State merge: what a key holds after another node's whole state was merged into this node's.
 //!
 //! The rule is that of dotted version vector sets. A sibling stays if both states have it, or if the other state's
-//! version vector does not cover it. (If it covers a sibling that the state lacks, the sibling was replaced there.)
+//! version vector does not cover it. (If a state's vector covers a sibling that this state lacks, a later write has
+//! replaced the sibling.)
 //!
-//! Siblings that this node held keep their place in its order of arrival. Siblings that come with the state arrive when
-//! it is installed, in their order on the other node: behind all ops that arrive during the transfer. Nobody knows yet
-//! how many these will be. So the siblings get positions that are [`LEAP`] ahead, and the log continues behind them.
+//! Siblings that this node held keep their place in its order of arrival. The peer's siblings keep their order, too,
+//! but must come after all ops that arrive during the transfer. The number of these ops is not known in advance. So the
+//! peer's siblings get positions that are [`LEAP`] ahead, and the log continues after them.
 
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
 use crate::replica::{Sibling, Siblings};
@@ -44,7 +45,7 @@ impl StateMerge {
         self.own.covers(dot) || self.theirs.covers(dot)
     }
 
-    /// Returns the position at which the log continues: behind all siblings that came with the state.
+    /// Returns the position at which the log continues: after all siblings that came with the state.
     pub fn position(&self) -> u64 {
         self.arrival + LEAP / 2
     }

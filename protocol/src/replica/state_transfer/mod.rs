@@ -2,9 +2,9 @@
 //! contains, or if its own state is damaged. After the store has merged a peer's state, the replica continues from the
 //! result.
 //!
-//! The peer gets one chunk of the state at a time, in place of a push. Only the code around the replicas knows how far
-//! the transfer is. Ops that are newer than the state then come from the log. The store merges the states
-//! ([`super::StateMerge`]).
+//! The peer gets one chunk of the state at a time, in place of a push. The shell tracks the progress of the transfer.
+//! The receiver's store merges each chunk with its own keys ([`incoming`], by the rule in [`merge`]), and installs the
+//! result after the last chunk. Newer ops then come from the sender's log.
 
 mod incoming;
 mod merge;

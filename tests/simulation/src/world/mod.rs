@@ -288,7 +288,8 @@ impl World {
         }
     }
 
-    /// If the disk is idle, starts the first of these that is due: trim the log, commit the staged ops, install a state.
+    /// If the disk is idle, starts the first of these that is due: trim the log, commit the staged ops, install a
+    /// state.
     fn commit(&mut self, machine: usize) {
         if self.machines[machine].process.as_ref().is_none_or(|process| process.is_committing) || self.trim(machine) {
             return;

@@ -1,4 +1,4 @@
-//! Ambushes: faults that hit the sender or the receiver when a state transfer reaches a certain point.
+//! Triggers: faults that hit the sender or the receiver when a state transfer reaches a certain point.
 
 use super::{World, WorldEvent};
 use crate::Micros;
