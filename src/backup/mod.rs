@@ -61,7 +61,7 @@ pub enum BackupError {
     #[error("{path} is there already")]
     Exists { path: PathBuf },
     /// While the backup was written, another one was started at the same path.
-    #[error("{path}: another backup was begun under this name")]
+    #[error("{path}: another backup was started at the same path")]
     Superseded { path: PathBuf },
     /// The file can't be read or written.
     #[error("{path}: {source}")]

@@ -17,7 +17,7 @@ pub enum StorageError {
     #[error("{record} is damaged: {problem}")]
     Damaged { record: String, problem: String },
     /// A peer's state can't be used: neither it nor this node's log has all ops that this node had.
-    #[error("the peer's state is of no use: {0}")]
+    #[error("the peer's state can't be used: {0}")]
     Unfit(String),
 }
 
@@ -34,7 +34,7 @@ impl From<InvalidState> for StorageError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process has it open.
-    #[error("{path} is in use by another process; one node, one directory")]
+    #[error("{path} is in use by another process; each node needs its own directory")]
     InUse { path: PathBuf },
     /// It holds the data of another node.
     #[error("{path} holds the data of node {} of cluster '{}', not of node {} of cluster '{}'", found.node, found.cluster, expected.node, expected.cluster)]
@@ -56,8 +56,8 @@ pub enum OpenError {
     Restoring { path: PathBuf },
     /// Its files are damaged or don't match.
     #[error(
-        "{path} is damaged: {problem}; move the directory away and start with an empty one (this node's peers fill it, and what \
-         only this node had is lost), or put back a backup"
+        "{path} is damaged: {problem}; move the directory away and start with an empty one (its peers send their \
+         data, and writes that only this node had are lost), or restore a backup"
     )]
     Damaged { path: PathBuf, problem: String },
     /// Its files can't be read or written.

@@ -36,7 +36,7 @@ pub(super) fn problem(origin: Origin, parents: &[Dot]) -> Option<&'static str> {
     if !dto::has_one_dot_an_origin(parents) {
         Some("its parents are not in order")
     } else if parents.iter().any(|parent| parent.origin.node != origin.node) {
-        Some("a parent is of another node")
+        Some("a parent belongs to another node")
     } else if parents.iter().any(|parent| parent.origin == origin) {
         Some("it is its own parent")
     } else {

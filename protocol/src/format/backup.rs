@@ -102,7 +102,7 @@ pub fn decode_part(bytes: &[u8]) -> Result<BackupPart, FormatError> {
         PartDto::Keys(keys) => read_keys(PART, None, keys).map(BackupPart::Keys),
         PartDto::End(EndDto { keys, hash }) => {
             let hash: [u8; 16] =
-                hash[..].try_into().map_err(|_| FormatError::malformed(PART, "its hash is no hash"))?;
+                hash[..].try_into().map_err(|_| FormatError::malformed(PART, "its hash has the wrong length"))?;
             Ok(BackupPart::End(BackupEnd { keys, hash: u128::from_be_bytes(hash) }))
         }
     }
@@ -174,7 +174,7 @@ fn behind_length(part: Vec<u8>) -> Vec<u8> {
 }
 
 fn too_long(bytes: usize) -> FormatError {
-    FormatError::malformed(PART, format!("it has {bytes} bytes, more than one may have"))
+    FormatError::malformed(PART, format!("it has {bytes} bytes, which exceeds the limit"))
 }
 
 /// Decodes a backup while its bytes arrive, and checks it.

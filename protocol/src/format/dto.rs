@@ -38,12 +38,12 @@ pub(super) fn open<'a, T: Decode<'a, ()>>(what: &'static str, known: u8, bytes: 
     read(what, frame::open(what, known, bytes)?)
 }
 
-/// Decodes a payload without its frame. Refuses bytes behind the value.
+/// Decodes a payload without its frame. Refuses trailing bytes.
 pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8]) -> Result<T, FormatError> {
     let mut decoder = Decoder::new(payload);
     let value = decoder.decode().map_err(|error| match error {
         unknown if unknown.is_unknown_variant() => {
-            FormatError::malformed(what, format!("a newer version may know this kind of it: {unknown}"))
+            FormatError::malformed(what, format!("it may need a newer version: {unknown}"))
         }
         other => FormatError::malformed(what, other),
     })?;
@@ -158,7 +158,7 @@ pub(super) fn check_dot(what: &'static str, dot: Dot) -> Result<Dot, FormatError
     if is_counter(dot.counter) {
         Ok(dot)
     } else {
-        Err(FormatError::malformed(what, format!("{dot} has a counter that can't be")))
+        Err(FormatError::malformed(what, format!("the counter of {dot} is out of range")))
     }
 }
 

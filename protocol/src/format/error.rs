@@ -33,7 +33,7 @@ pub enum FormatError {
         found: Protocol,
     },
     /// The checksum matches, but the payload is not a valid record of this kind.
-    #[error("{what} does not read as one: {problem}")]
+    #[error("{what} is malformed: {problem}")]
     Malformed { what: &'static str, problem: String },
     /// The payload is an op that breaks a rule for ops.
     #[error("op {dot} is not well formed: {problem}")]

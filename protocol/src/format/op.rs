@@ -25,7 +25,7 @@ const SHORT_TEXT: u8 = 0x60;
 const LONG_TEXT: u8 = 0x78;
 
 /// The problem of an op that is valid, but not written in its one encoding.
-pub(super) const NOT_EXACT: &str = "it is not written in the one way an op is written";
+pub(super) const NOT_EXACT: &str = "its encoding is not canonical";
 
 #[derive(Encode, Decode)]
 #[cbor(map)]

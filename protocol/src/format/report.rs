@@ -6,8 +6,8 @@ use minicbor::{Decode, Encode};
 use super::{FormatError, dto};
 use crate::causality::Dot;
 
-const REQUEST: &str = "question";
-const REPORT: &str = "facts";
+const REQUEST: &str = "report request";
+const REPORT: &str = "node report";
 const VERSION: u8 = 1;
 
 /// Asks a node for its [`NodeReport`].

@@ -160,7 +160,7 @@ pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
         return malformed("it carries ops");
     }
     if after.is_some() == head.is_some() {
-        return malformed("the first chunk, and no other, says whose state it is");
+        return malformed("the first chunk must have a head, and no other may");
     }
     if keys.is_empty() && !is_last {
         return malformed("it has no keys, and is not the last");
@@ -238,7 +238,7 @@ pub(super) fn read_head(what: &'static str, dto: HeadDto<'_>) -> Result<StateHea
             return Err(FormatError::malformed(what, problem));
         }
         if parents.is_empty() || last >= Some(origin) {
-            return Err(FormatError::malformed(what, "its ancestry is not in order, or has one without parents"));
+            return Err(FormatError::malformed(what, "its ancestry is not in order, or has an entry without parents"));
         }
         last = Some(origin);
         ancestry.insert(origin, &parents);

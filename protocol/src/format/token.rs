@@ -29,7 +29,7 @@ pub enum TokenError {
     #[error("token is {chars} characters long, the limit is {MAX_TOKEN_CHARS}")]
     TooLong { chars: usize },
     /// Not base64url.
-    #[error("token has characters that no token has, or lacks its end")]
+    #[error("token has invalid characters or is truncated")]
     NotBase64,
     /// Cut, altered, of another version, or not made by this store.
     #[error(transparent)]
@@ -72,7 +72,7 @@ fn read_context(payload: &[u8]) -> Result<CausalContext, &'static str> {
         SHAPE_SEEN => {
             let seen = SeenOps { vector: reader.vector()?, dots: reader.dots(MAX_SEEN_DOTS)? };
             if seen.dots.is_empty() && seen.vector == wait {
-                return Err("it says the same twice");
+                return Err("it has the same version vector twice");
             }
             if (1..seen.dots.len()).any(|index| seen.dots[..index].contains(&seen.dots[index])) {
                 return Err("it names a dot twice");

@@ -178,7 +178,7 @@ pub enum WriteError {
     },
     #[error(
         "this node's id has had {limit} incarnations, one for each start that was followed by a write, and may have no \
-         more: put a node with another id in its place"
+         more: replace it with a node that has another id"
     )]
     TooManyIncarnations { limit: usize },
     #[error("this node is read-only until it is restarted: a commit failed")]

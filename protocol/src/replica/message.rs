@@ -73,12 +73,12 @@ pub struct PushAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// The address belongs to another node now.
-    #[error("this is node {actual}, not the node that was meant")]
+    #[error("this is node {actual}, not the intended receiver")]
     Misdirected {
         /// The node that answered.
         actual: NodeId,
     },
-    #[error("this node is of cluster '{actual}'")]
+    #[error("this node belongs to cluster '{actual}'")]
     WrongCluster { actual: Arc<str> },
     /// The receiver's configuration names the sender as removed.
     #[error("node {by} names this node as removed")]

@@ -157,7 +157,7 @@ impl Drop for Compactor {
         self.shared.changed.notify_all();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a thread of the storage engine had panicked");
+                tracing::error!("a thread of the storage engine panicked");
             }
         }
     }
@@ -178,7 +178,7 @@ impl CompactorShared {
                 }
                 state.may_compact = true;
                 if state.is_stuck && self.tree.l0_run_count() >= MAX_L0_RUNS_AFTER_DAMAGE {
-                    state.failure = Some("a table is damaged, and there are too many that can't be merged".to_owned());
+                    state.failure = Some("a table is damaged, and too many tables wait for compaction".to_owned());
                 }
                 self.changed.notify_all();
             }
@@ -205,7 +205,7 @@ impl CompactorShared {
 
     /// Runs a compaction. Returns whether it went well; a damaged table only ends later compactions.
     fn compact_with(&self, compact: impl FnOnce(SeqNo) -> lsm_tree::Result<()>) -> bool {
-        self.attempt("merge tables", || {
+        self.attempt("compact tables", || {
             let compacted = compact(self.versions.watermark());
             match self.damage.track_damage(compacted.map_err(|error| engine_error("a table of the keys", error))) {
                 Err(StorageError::Damaged { problem, .. }) => {

@@ -82,7 +82,7 @@ impl LockedDirectory {
         let from = self.format.replace(FORMAT);
         if from != FORMAT {
             write_identity(path, identity, self.log)?;
-            tracing::info!(from, to = FORMAT, "brought the data directory to the newest format");
+            tracing::info!(from, to = FORMAT, "upgraded the data directory to the newest format");
         }
         Ok(())
     }

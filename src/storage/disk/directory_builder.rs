@@ -62,7 +62,7 @@ impl DirectoryBuilder {
         if found.totals.keys == self.keys && found.vector == expected.vector {
             return Ok(());
         }
-        let problem = format!("it has {} keys, and {} were put in", found.totals.keys, self.keys);
+        let problem = format!("it has {} keys, but the backup has {}", found.totals.keys, self.keys);
         Err(directory::unusable(&self.path, StorageError::damaged("the restored store", problem)))
     }
 
@@ -83,7 +83,7 @@ impl Drop for DirectoryBuilder {
         let is_done = self.path.join(IDENTITY).exists();
         let removed = if is_done { directory::remove_restored(&self.path) } else { remove_unfinished(&self.path) };
         if let Err(error) = removed {
-            tracing::warn!(path = %self.path.display(), "can't remove what is left of restoring: {error}");
+            tracing::warn!(path = %self.path.display(), "can't remove the temporary files of the restore: {error}");
         }
     }
 }

@@ -111,7 +111,7 @@ impl Drop for Generation {
         self.removals.begin(move || {
             drop(engine);
             if let Err(error) = files::remove_dir(&path) {
-                tracing::warn!(path = %path.display(), "can't remove keys that are not needed any more: {error}");
+                tracing::warn!(path = %path.display(), "can't remove an unused directory of keys: {error}");
             }
         });
     }
@@ -137,7 +137,7 @@ impl FileRemover {
                 threads.extract_if(.., |thread| thread.is_finished()).for_each(join);
                 threads.push(thread);
             }
-            Err(error) => tracing::warn!("keys that are not needed any more stay until a restart: {error}"),
+            Err(error) => tracing::warn!("an unused directory of keys stays until a restart: {error}"),
         }
     }
 
@@ -155,7 +155,7 @@ impl FileRemover {
 
 fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
-        tracing::error!("a thread that removes keys had panicked");
+        tracing::error!("a thread that removes unused files panicked");
     }
 }
 

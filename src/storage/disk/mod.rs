@@ -215,7 +215,7 @@ impl CommitState {
         self.ancestry.join(&mut self.floor, &log.first_vector());
         match trimmed {
             Err(error) if self.floor == before => return Err(error),
-            Err(error) => tracing::warn!("could not trim the op log as far as it may be: {error}"),
+            Err(error) => tracing::warn!("trimmed the op log only in part: {error}"),
             Ok(()) => {}
         }
         Ok(self.floor.clone())

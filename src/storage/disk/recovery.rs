@@ -49,7 +49,7 @@ pub(super) fn recover(
     let mut floor = log.last_base().floor;
     ancestry.join(&mut floor, &log.first_vector());
     if after < last {
-        tracing::info!(ops = last - after, "brought the keys up to the end of the op log");
+        tracing::info!(ops = last - after, "replayed the op log");
     }
     Ok(Recovered { checkpoint, ancestry, keyed, floor })
 }

@@ -83,7 +83,7 @@ impl DiskStateBuilder {
         if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
             Ok(())
         } else {
-            Err(StorageError::Engine("another state was begun since this one".to_owned()))
+            Err(StorageError::Engine("a newer state transfer has replaced this one".to_owned()))
         }
     }
 

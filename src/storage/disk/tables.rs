@@ -27,7 +27,7 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
         other => other.map_err(StorageError::Log)?,
     };
     if !fits_version(path, &found).map_err(StorageError::Log)? {
-        return Err(StorageError::damaged(current.display(), "it does not fit the file that it names"));
+        return Err(StorageError::damaged(current.display(), "it does not match the file that it names"));
     }
     let tables = path.join("tables");
     for table in fs::read_dir(&tables).into_iter().flatten() {
@@ -42,8 +42,8 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
 /// Whether `current` fits the version file that it names.
 fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     let Ok(current) = <[u8; CURRENT_BYTES]>::try_from(current) else { return Ok(false) };
-    let (number, rest) = current.split_first_chunk::<8>().expect("it has more");
-    let (expected, kind) = rest.split_first_chunk::<16>().expect("it has more");
+    let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");
+    let (expected, kind) = rest.split_first_chunk::<16>().expect("the length was checked");
     let number = u64::from_le_bytes(*number);
     let version = match fs::read(path.join(format!("v{number}"))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -62,7 +62,7 @@ fn has_contents(table: &Path) -> io::Result<bool> {
     let Some(end) = length.checked_sub(TRAILER_BYTES as u64) else { return Ok(true) };
     let mut trailer = [0; TRAILER_BYTES];
     file.read_exact_at(&mut trailer, end)?;
-    let begins: [u8; 8] = *trailer[22..].first_chunk().expect("it has more");
+    let begins: [u8; 8] = *trailer[22..].first_chunk().expect("the length was checked");
     let begins = u64::from_le_bytes(begins);
     if !trailer.starts_with(TRAILER) || begins.checked_add(8).is_none_or(|behind| behind > end) {
         return Ok(true);

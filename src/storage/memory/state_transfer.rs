@@ -44,10 +44,10 @@ impl MemoryStateBuilder {
         disk: &MemoryDisk,
     ) -> Result<(BTreeMap<Key, Siblings>, InstalledState), StorageError> {
         if !Arc::ptr_eq(&self.store.disk, &store.disk) || self.number != disk.transfers {
-            return Err(StorageError::Engine("another state was begun since this one".to_owned()));
+            return Err(StorageError::Engine("a newer state transfer has replaced this one".to_owned()));
         }
         if self.incoming.position() != disk.state.checkpoint.position {
-            return Err(StorageError::Engine("a commit came while a state was installed".to_owned()));
+            return Err(StorageError::Engine("a commit ran during the installation of a state".to_owned()));
         }
         let installed = self.incoming.installed(&disk.state.checkpoint, &disk.floor)?;
         Ok((self.keys, installed))

@@ -181,7 +181,7 @@ fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64
         return Ok(false);
     }
     if dot.counter <= last {
-        let problem = "it is in the log behind a later one of its origin";
+        let problem = "the log has it after a later op of the same origin";
         return Err(StorageError::damaged(format!("op {dot}"), problem));
     }
     let is_between = |leap: &&StateLeap| {

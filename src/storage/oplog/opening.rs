@@ -56,7 +56,7 @@ pub(in crate::storage) fn open(
 
 fn open_segment(path: &Path, first: u64) -> Result<Segment, StorageError> {
     let segment = Segment::open(path, first).map_err(StorageError::Log)?;
-    segment.ok_or_else(|| StorageError::damaged("the op log", format!("{} is none of its files", path.display())))
+    segment.ok_or_else(|| StorageError::damaged("the op log", format!("{} is not a valid segment", path.display())))
 }
 
 /// Opens all segments, in order. Deletes those that an interrupted trim left.

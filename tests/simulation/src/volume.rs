@@ -193,7 +193,7 @@ impl Volume {
     pub fn install(&mut self, mut builder: StateBuilder) -> InstalledState {
         builder.replay_log(self);
         let own = self.checkpoint();
-        assert_eq!(builder.incoming.position(), own.position, "a commit came while a state was installed");
+        assert_eq!(builder.incoming.position(), own.position, "a commit ran during the installation of a state");
         let installed =
             builder.incoming.installed(&own, &self.floor).expect("the log has all that came since it began");
         self.keys = builder.keys;

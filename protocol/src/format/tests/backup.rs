@@ -105,7 +105,7 @@ fn what_is_wrong_is_said() {
     let whole = parts(&head, &keys, 1);
     let [first, one, two, end] = &whole[..] else { unreachable!() };
     let of = |parts: &[&Vec<u8>]| refusal(&parts.iter().map(|part| (*part).clone()).collect::<Vec<_>>());
-    let reads_otherwise = "backup does not read as one: ";
+    let reads_otherwise = "backup is malformed: ";
     assert_eq!(of(&[first, two, one, end]), format!("{reads_otherwise}its parts are not in order"));
     assert_eq!(of(&[first, one, one, two, end]), format!("{reads_otherwise}its parts are not in order"));
     assert_eq!(of(&[first, one, end]), format!("{reads_otherwise}it should have 2 keys, and has 1"));
@@ -126,10 +126,10 @@ fn a_part_that_would_be_too_long_is_not_waited_for() {
     let too_long = (MAX_PART_BYTES as u32 + 1).to_le_bytes();
     let (head, keys) = example();
     let first = &parts(&head, &keys, 1)[0];
-    assert_eq!(refusal(&[too_long.to_vec()]), "backup does not read as one: it does not begin with its head");
+    assert_eq!(refusal(&[too_long.to_vec()]), "backup is malformed: it does not begin with its head");
     assert_eq!(
         refusal(&[first.clone(), too_long.to_vec()]),
-        "part of a backup does not read as one: it has 1073741825 bytes, more than one may have"
+        "part of a backup is malformed: it has 1073741825 bytes, which exceeds the limit"
     );
 }
 

@@ -33,8 +33,8 @@ const DECODERS: [(&str, Decode); 14] = [
     ("push", |bytes| message::decode_push(bytes).map(drop)),
     ("answer", |bytes| message::decode_answer(bytes).map(drop)),
     ("rejection", |bytes| message::decode_rejection(bytes).map(drop)),
-    ("question", |bytes| report::decode_question(bytes).map(drop)),
-    ("facts", |bytes| report::decode_facts(bytes).map(drop)),
+    ("report request", |bytes| report::decode_question(bytes).map(drop)),
+    ("node report", |bytes| report::decode_facts(bytes).map(drop)),
     ("chunk of a state", |bytes| super::state::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| super::backup::decode_part(bytes).map(drop)),
     ("answer to a chunk", |bytes| super::state::decode_answer(bytes).map(drop)),
@@ -186,7 +186,7 @@ fn an_op_that_cannot_be_is_refused() {
     assert_eq!(problem_of(|op| op.deps[0].counter = 0), "a counter is out of range");
     assert_eq!(problem_of(|op| op.entries[0].replaces[0].counter = too_high), "a counter is out of range");
     assert_eq!(problem_of(|op| op.dot.counter = 2), "only the first op of an incarnation has parents");
-    assert_eq!(problem_of(|op| op.parents = vec![origin(9, 1).dot(1)]), "a parent is of another node");
+    assert_eq!(problem_of(|op| op.parents = vec![origin(9, 1).dot(1)]), "a parent belongs to another node");
     assert_eq!(problem_of(|op| op.parents = vec![own.dot(1)]), "it is its own parent");
     let twice = vec![other(1).dot(4), other(1).dot(5)];
     assert_eq!(problem_of(|op| op.parents = twice), "its parents are not in order");

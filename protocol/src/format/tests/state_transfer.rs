@@ -53,7 +53,7 @@ fn problem_of(change: impl FnOnce(&mut TransferChunk)) -> String {
 fn a_chunk_that_cannot_be_is_refused() {
     let unordered = "its keys are not in order";
     let size = "a key is empty or too long";
-    let head = "the first chunk, and no other, says whose state it is";
+    let head = "the first chunk must have a head, and no other may";
     assert_eq!(problem_of(|chunk| chunk.keys.reverse()), unordered);
     assert_eq!(problem_of(|chunk| chunk.keys[1] = chunk.keys[0].clone()), unordered);
     assert_eq!(problem_of(|chunk| chunk.keys[0].0 = "".into()), size);
@@ -89,5 +89,5 @@ fn a_chunk_has_no_ops() {
         bytes.extend_from_slice(&payload[at + 1..]);
     });
     let refused = decode_chunk(&altered).unwrap_err();
-    assert_eq!(refused.to_string(), "chunk of a state does not read as one: it carries ops");
+    assert_eq!(refused.to_string(), "chunk of a state is malformed: it carries ops");
 }

@@ -93,7 +93,7 @@ fn a_context_has_one_token() {
     assert_eq!(payload(&[&[0], &[0xff; 10]]), "a number is too large");
     assert_eq!(payload(&[&[0], &[0xff, 0xff, 0x7f]]), "it names more dots than a token may");
     assert_eq!(payload(&[&[0, 1, 1]]), "it ends too early");
-    assert_eq!(payload(&[&[1, 0, 0, 0]]), "it says the same twice");
+    assert_eq!(payload(&[&[1, 0, 0, 0]]), "it has the same version vector twice");
     assert_eq!(payload(&[&[1, 0, 0, 2], &dot(1, 1), &dot(1, 1)]), "it names a dot twice");
     assert_eq!(payload(&[&[1, 0, 0, 9]]), "it names more dots than a token may");
     assert_eq!(payload(&[&[7, 0]]), "its shape is not known");

@@ -39,7 +39,7 @@ fn a_rejection_of_an_unknown_kind_says_so() {
         to.array(2).unwrap().u32(99).unwrap().array(1).unwrap().str("why").unwrap();
     });
     let error = message::decode_rejection(&later).unwrap_err().to_string();
-    assert!(error.starts_with("rejection does not read as one: a newer version may know this kind of it"), "{error}");
+    assert!(error.starts_with("rejection is malformed: it may need a newer version"), "{error}");
     assert!(error.contains("99"), "{error}");
 }
 

@@ -17,21 +17,21 @@ pub struct PeerState {
 /// Why a peer's state, or a chunk of it, can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidState {
-    #[error("a part of a peer's state comes behind its end")]
+    #[error("a chunk arrived after the last chunk of the state transfer")]
     AfterEnd,
     /// The chunk does not continue where the previous one ended, or is not sorted.
-    #[error("a part of a peer's state is out of order")]
+    #[error("a chunk of the state transfer is out of order")]
     OutOfOrder,
     /// The chunk has an empty key, or a key without siblings.
-    #[error("a part of a peer's state has a key that can't be")]
+    #[error("a chunk has an empty key or a key without siblings")]
     EmptyKey,
-    #[error("a state is not whole: keys of the peer are missing")]
+    #[error("the state transfer is incomplete: keys are missing")]
     Incomplete,
     /// This node's keys are damaged, and some of its ops are neither in its log nor in the peer's state.
-    #[error("it lacks ops that this node's log does not have any more")]
+    #[error("it lacks ops that this node's log no longer has")]
     MissingOps,
     /// The merge needs this op, but the log dropped it after the transfer began.
-    #[error("the log does not have op {0} any more")]
+    #[error("the log no longer has op {0}")]
     Gap(Dot),
 }
 

@@ -52,7 +52,7 @@ impl Replica {
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) {
-        debug_assert!(self.pending.is_empty(), "a state is installed only while nothing is on its way to the disk");
+        debug_assert!(self.pending.is_empty(), "a state is installed only while all staged ops are durable");
         let InstalledState { checkpoint, ancestry, floor } = installed;
         self.clock.observe(checkpoint.hlc, now.wall);
         let own = self.options.node;

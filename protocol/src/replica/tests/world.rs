@@ -232,7 +232,7 @@ impl World {
     pub(super) fn trim(&mut self, id: usize, keep: usize) {
         let Node { log, recovered, replica, .. } = &mut self.nodes[id];
         while log.len() > keep {
-            let (_, op) = log.pop_first().expect("it has more");
+            let (_, op) = log.pop_first().expect("the length was checked");
             replica.ancestry.join(&mut recovered.floor, &VersionVector::from_iter([op.dot]));
         }
         let floor = recovered.floor.clone();

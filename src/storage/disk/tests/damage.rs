@@ -171,7 +171,7 @@ fn a_file_of_the_log_that_is_missing_or_empty_is_noticed() {
     let problem = problem_after(|directory| fs::remove_file(&files(directory)[1]).unwrap());
     assert_eq!(problem, "the op log is damaged: position 2 is missing: the next file begins at 3");
     let problem = problem_after(|directory| fs::write(&files(directory)[1], "").unwrap());
-    assert!(problem.contains("00000000000000000002.ops is none of its files"), "{problem}");
+    assert!(problem.contains("00000000000000000002.ops is not a valid segment"), "{problem}");
     let problem = problem_after(|directory| files(directory).iter().for_each(|file| fs::remove_file(file).unwrap()));
     assert_eq!(problem, "the op log is damaged: it has no files");
 }
