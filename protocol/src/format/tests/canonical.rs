@@ -175,6 +175,7 @@ proptest! {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test cases are files")]
 fn what_fuzzing_found_is_refused_for_what_is_wrong() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/op");
     let mut refused = 0;

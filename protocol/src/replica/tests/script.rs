@@ -10,6 +10,7 @@ use super::world::{Message, World};
 use crate::causality::{CausalContext, Dot};
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test cases are files")]
 fn scripts() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/replica/tests/scripts");
     let mut paths: Vec<_> = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
