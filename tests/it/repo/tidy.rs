@@ -255,7 +255,7 @@ fn functions_and_files_are_short() {
 
 #[test]
 fn every_attack_has_its_test() {
-    let (_, table) = include_str!("../../../docs/security.md").split_once("| attack |").unwrap();
+    let (_, table) = include_str!("../faults/attacks/README.md").split_once("| attack |").unwrap();
     let rows = table.split("\n\n").next().unwrap().lines();
     let tests = rows.filter_map(|row| Some(row.trim_end_matches(" |").rsplit_once("| ")?.1));
     let names = tests.flat_map(|tests| tests.split('`')).filter(|name| name.contains('_') && !name.contains('.'));
