@@ -117,6 +117,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Uses this TLS configuration and ignores `root_certificates`, for example to pin a certificate.
+    #[cfg(feature = "rustls")]
+    #[must_use]
+    pub fn tls_config(mut self, config: rustls::ClientConfig) -> Self {
+        self.tls.config = Some(config);
+        self
+    }
+
     /// Creates the client, or returns an error if a setting is invalid.
     pub fn build(self) -> Result<Client, Error> {
         let Self { nodes, token, timeout, attempt_timeout, connect_timeout, wait, tls } = self;

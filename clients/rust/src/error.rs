@@ -136,6 +136,12 @@ pub enum ProblemKind {
 pub struct Lack {
     /// The node that accepted them, with its incarnation.
     pub origin: String,
+    /// How many of the origin's writes the session has seen.
+    #[serde(default)]
+    pub wanted: u64,
+    /// How many of them the node has.
+    #[serde(default)]
+    pub have: u64,
     /// Whether another node may still supply them. If not, waiting can't help.
     #[serde(default = "yes")]
     pub obtainable: bool,

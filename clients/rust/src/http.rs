@@ -16,7 +16,7 @@ use reqwest::{Body, ClientBuilder, Method, Response};
 use tokio::time::{timeout, timeout_at};
 
 use crate::error::Error;
-use crate::logic::steps::{Answer, Failure, Outcome, Request};
+use crate::logic::steps::{Answer, Failure, MAX_ANSWER_BYTES, Outcome, Request};
 
 /// How long an idle connection is kept. Nodes close idle ones after 30 seconds.
 const KEPT: Duration = Duration::from_secs(20);
@@ -26,6 +26,8 @@ const KEPT: Duration = Duration::from_secs(20);
 pub(crate) struct Tls {
     #[cfg(feature = "rustls")]
     pub(crate) roots: Option<Vec<u8>>,
+    #[cfg(feature = "rustls")]
+    pub(crate) config: Option<rustls::ClientConfig>,
 }
 
 impl Tls {
@@ -34,6 +36,9 @@ impl Tls {
     fn apply(&self, builder: ClientBuilder, is_spoken: bool) -> Result<ClientBuilder, Error> {
         use reqwest::Certificate;
         use rustls::crypto::{CryptoProvider, ring};
+        if let Some(config) = &self.config {
+            return Ok(builder.tls_backend_preconfigured(config.clone()));
+        }
         // An error means that the program has installed a provider meanwhile, which works as well.
         if CryptoProvider::get_default().is_none() {
             let _ = ring::default_provider().install_default();
@@ -91,7 +96,8 @@ impl Wire {
     }
 
     async fn open(&self, request: Request) -> Result<Response, Failure> {
-        let method = Method::from_bytes(request.method.as_bytes()).unwrap_or_default();
+        let method = Method::from_bytes(request.method.as_bytes());
+        let method = method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string() })?;
         let is_taken = Arc::new(AtomicBool::new(request.body.is_empty()));
         let body = Sending { body: request.body.into(), is_taken: is_taken.clone() };
         let mut building = self.0.request(method, request.url).body(Body::wrap(body));
@@ -136,7 +142,7 @@ impl HttpBody for Sending {
 
 async fn whole(mut response: Response, deadline: Instant) -> Outcome {
     let mut answer = head(&response);
-    loop {
+    while answer.body.len() <= MAX_ANSWER_BYTES {
         match timeout_at(deadline.into(), response.chunk()).await {
             Ok(Ok(Some(piece))) => answer.body.extend_from_slice(&piece),
             Ok(Ok(None)) => return Ok(answer),
@@ -147,6 +153,7 @@ async fn whole(mut response: Response, deadline: Instant) -> Outcome {
             }
         }
     }
+    Err(Failure::bad_answer(format_args!("the answer has more than {MAX_ANSWER_BYTES} bytes")))
 }
 
 fn head(response: &Response) -> Answer {
@@ -157,7 +164,7 @@ fn head(response: &Response) -> Answer {
 }
 
 /// Nothing was sent if there was no connection or the request could not be built.
-fn failure(error: &reqwest::Error) -> Failure {
+pub(crate) fn failure(error: &reqwest::Error) -> Failure {
     Failure { sent: !error.is_connect() && !error.is_builder(), silent: error.is_timeout(), reason: cause(error) }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A [`Client`] knows the nodes. Its [`Session`]s pass the causal context from answer to answer, read all [`Siblings`]
 //! of a key, and merge them. A [`Watch`] is a stream that reports every change as an [`Event`]. If a node is
-//! unavailable, the client asks another one. It never makes a write twice.
+//! unavailable, the client asks another one. It never makes a write twice. [`Client::send`] reaches all other routes.
 //!
 //! ```no_run
 //! use causeway_client::{Client, Values, WriteOptions};
@@ -27,12 +27,16 @@ mod client;
 mod error;
 mod http;
 mod logic;
+mod raw;
 mod session;
 mod values;
 mod watch;
 
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, Lack, OutcomeUnknown, Problem, ProblemKind};
+pub use logic::events::RawEvent;
+pub use logic::steps::Failure;
+pub use raw::{RawRequest, RawResponse};
 pub use session::{Listing, Session};
 pub use values::{Acks, Change, Entry, Event, Replaces, Sibling, Siblings, Values, WriteOptions, Written};
 pub use watch::Watch;

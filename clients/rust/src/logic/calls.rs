@@ -78,20 +78,24 @@ impl Call {
     pub(crate) fn request(&self, settings: &Settings, node: Node, now: Instant, deadline: Instant) -> Request {
         let left = deadline.saturating_duration_since(now);
         let wait = self.wait.unwrap_or_default().min(left - WAY_BACK.min(left / 4));
+        let answer_within = settings.attempt_timeout.max(wait + WAY_BACK).min(left).max(SHORTEST);
+        let url = format!("{}{}", settings.nodes.url(node), self.path);
+        let mut request = self.request_to(settings, url, answer_within, deadline);
+        request.headers.extend(self.wait.map(|_| ("prefer", format!("wait={:.3}", wait.as_secs_f64()))));
+        request
+    }
+
+    /// Returns the request for a complete URL. Ignores `path` and `wait`.
+    pub(crate) fn request_to(&self, settings: &Settings, url: String, within: Duration, deadline: Instant) -> Request {
         let mut headers = vec![("user-agent", USER_AGENT.to_owned()), ("accept-encoding", "identity".to_owned())];
         if let Some(token) = &settings.token {
             headers.push(("authorization", format!("Bearer {token}")));
         }
         headers.extend(self.headers.iter().cloned());
-        if self.wait.is_some() {
-            headers.push(("prefer", format!("wait={:.3}", wait.as_secs_f64())));
-        }
         if !self.body.is_empty() {
             headers.push(("content-type", "application/json".to_owned()));
         }
-        let answer_within = settings.attempt_timeout.max(wait + WAY_BACK).min(left).max(SHORTEST);
-        let url = format!("{}{}", settings.nodes.url(node), self.path);
-        Request { method: self.method, url, headers, body: self.body.clone(), answer_within, deadline }
+        Request { method: self.method, url, headers, body: self.body.clone(), answer_within: within, deadline }
     }
 }
 

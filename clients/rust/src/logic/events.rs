@@ -1,16 +1,18 @@
 //! A parser of server-sent events that arrive in chunks.
 
+use super::steps::MAX_ANSWER_BYTES;
 use crate::error::Error;
 
-/// The size limit of an event: the largest write with every byte escaped, and a reserve.
-const MOST_BYTES: usize = 256 << 20;
-
-/// An event whose data is not parsed yet.
+/// A server-sent event whose data is not parsed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RawEvent {
-    pub(crate) name: String,
-    pub(crate) id: Option<String>,
-    pub(crate) data: String,
+#[non_exhaustive]
+pub struct RawEvent {
+    /// The type of the event, such as `change`.
+    pub name: String,
+    /// The id, if this event has one.
+    pub id: Option<String>,
+    /// The data; nodes send JSON.
+    pub data: String,
 }
 
 /// Holds received bytes until they form a whole event.
@@ -37,8 +39,8 @@ impl EventParser {
             }
         }
         match self.buffer.len() {
-            ..=MOST_BYTES => Ok(None),
-            _ => Err(Error::BadAnswer(format!("an event of a watch has more than {MOST_BYTES} bytes"))),
+            ..=MAX_ANSWER_BYTES => Ok(None),
+            _ => Err(Error::BadAnswer(format!("an event of a watch has more than {MAX_ANSWER_BYTES} bytes"))),
         }
     }
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// The size limit of an answer or an event: the largest write with every byte escaped, and a reserve.
+pub(crate) const MAX_ANSWER_BYTES: usize = 256 << 20;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) method: &'static str,
@@ -29,13 +32,25 @@ impl Answer {
     }
 }
 
-/// The answer is missing or incomplete. Unless `sent` is set, the node has not seen the request. `silent` means a
-/// timeout.
-#[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    pub(crate) sent: bool,
+/// The answer to one request is missing or incomplete.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct Failure {
+    /// Whether the node may have received the request.
+    pub sent: bool,
+    /// Whether a time limit has passed.
     pub(crate) silent: bool,
     pub(crate) reason: String,
+}
+
+impl Failure {
+    pub(crate) fn timeout(limit: Duration) -> Self {
+        Self { sent: true, silent: true, reason: format!("no answer within {} s", limit.as_secs_f32()) }
+    }
+
+    pub(crate) fn bad_answer(reason: impl ToString) -> Self {
+        Self { sent: true, silent: false, reason: reason.to_string() }
+    }
 }
 
 pub(crate) type Outcome = Result<Answer, Failure>;
