@@ -12,13 +12,13 @@ FROM ${BUILD_IMAGE} AS build
 ARG PROFILE=release
 WORKDIR /build
 
-# Dependencies first, from the manifests alone, so that an edit in protocol/ or src/ doesn't build them again.
+# Dependencies first, from the manifests alone, so that an edit of the sources doesn't build them again.
 # Tests and benchmarks named in the manifest are left out: cargo would ask for their files.
 # Members of the workspace that only serve tests need be no more than named.
 COPY Cargo.toml Cargo.lock ./
 COPY tests tests
 COPY benches benches
-COPY clients clients
+COPY clients/rust/Cargo.toml clients/rust/
 COPY deploy deploy
 COPY protocol/Cargo.toml protocol/
 RUN for manifest in Cargo.toml tests/*/Cargo.toml benches/Cargo.toml clients/*/Cargo.toml; do \
@@ -27,12 +27,13 @@ RUN for manifest in Cargo.toml tests/*/Cargo.toml benches/Cargo.toml clients/*/C
  && for member in tests/* benches clients/* protocol; do mkdir "$member/src" && touch "$member/src/lib.rs" && echo 'fn main() {}' >"$member/src/main.rs"; done \
  && mkdir src && touch src/lib.rs && echo 'fn main() {}' >src/main.rs \
  && deploy/binary --dependencies --profile "$PROFILE" \
- && rm -r src protocol
+ && rm -r src protocol clients/rust/src
 
+COPY clients/rust/src clients/rust/src
 COPY protocol protocol
 COPY src src
 ARG REVISION=unknown
-RUN touch protocol/src/lib.rs src/lib.rs src/main.rs \
+RUN touch clients/rust/src/lib.rs protocol/src/lib.rs src/lib.rs src/main.rs \
  && deploy/binary --profile "$PROFILE" \
  && mkdir -p /image/data \
  && cp target/*/causeway /image/causeway \

@@ -2,20 +2,17 @@
 //! directory from it.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use causeway_client::RawRequest;
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::client::{self, NodeClient, NodeRequest};
+use super::client::NodeClient;
 use super::failure::CommandError;
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, counted};
 use crate::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
-
-/// The time limit for the start of the answer. The node sends it before it reads any data.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The arguments of `causeway backup`.
 #[derive(Clone, Debug, Args)]
@@ -99,9 +96,10 @@ async fn receive(
     client: &NodeClient,
     mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
 ) -> Result<(), CommandError> {
-    let ask = NodeRequest::get("backup").timeout(TIMEOUT);
-    let (node, mut response) = client.stream(client.nodes(), &ask, CONTENT_TYPE).await?;
-    while let Some(piece) = client::next_bytes(&node, &mut response).await? {
+    let mut answer = client.stream(&RawRequest::get("/backup"), CONTENT_TYPE).await?;
+    let node = answer.node.clone();
+    let interrupted = |why| CommandError::NotDone(format!("{node}: the download was interrupted: {why}"));
+    while let Some(piece) = answer.chunk().await.map_err(interrupted)? {
         take(&piece)?;
     }
     Ok(())

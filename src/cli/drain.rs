@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
-use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::client::{NodeAnswer, NodeClient, NodeRequest};
+use super::client::{NodeClient, parse};
 use super::failure::CommandError;
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, counted, shown};
@@ -57,19 +57,16 @@ struct LaggingPeer {
 
 pub(super) async fn run(drain: &DrainArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&drain.nodes, own)?;
-    let [node] = client.nodes() else {
-        return Err(CommandError::Usage(
-            "drain is about one node: name one, with --node or in CAUSEWAY_NODE".to_owned(),
-        ));
-    };
-    let ask = NodeRequest::new(Method::PUT, "draining").json(json!({"draining": !drain.undo}).to_string());
-    let answer = client.ask_node(node, &ask).await?.taken()?;
+    if client.nodes.len() != 1 {
+        return Err(CommandError::Usage("drain is about one node: name one, with --node or in CAUSEWAY_NODE".into()));
+    }
+    let answer = client.ask(&RawRequest::json("PUT", "/draining", &json!({"draining": !drain.undo}))).await?;
     if drain.undo {
-        let DrainState { node, .. } = answer.json()?;
+        let DrainState { node, .. } = parse(&answer)?;
         return print(drain, &answer, format_args!("node {node} takes writes"));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(drain.wait);
-    let (answer, state) = wait(&client, node, answer, deadline).await?;
+    let (answer, state) = wait(&client, answer, deadline).await?;
     let id = state.node;
     match why_not(&state) {
         None => {
@@ -90,14 +87,12 @@ pub(super) async fn run(drain: &DrainArgs, own: EnvironmentNodeResult<'_>) -> Re
 /// Asks the node until it is drained, the deadline has passed, or waiting can't help.
 async fn wait(
     client: &NodeClient,
-    node: &Url,
-    first: NodeAnswer,
+    mut answer: RawResponse,
     deadline: Instant,
-) -> Result<(NodeAnswer, DrainState), CommandError> {
-    let mut answer = first;
+) -> Result<(RawResponse, DrainState), CommandError> {
     let mut told = String::new();
     loop {
-        let state: DrainState = answer.json()?;
+        let state: DrainState = parse(&answer)?;
         let Some(why) = why_not(&state) else { return Ok((answer, state)) };
         let never = state.drain.as_ref().is_none_or(|drain| drain.behind.is_empty() && drain.writes_under_way == 0);
         let now = Instant::now();
@@ -109,7 +104,7 @@ async fn wait(
             told = why;
         }
         tokio::time::sleep(PAUSE.min(deadline - now)).await;
-        answer = client.ask_node(node, &NodeRequest::get("draining")).await?.taken()?;
+        answer = client.ask(&RawRequest::get("/draining")).await?;
     }
 }
 
@@ -143,9 +138,9 @@ fn lacks(behind: &LaggingPeer) -> String {
     }
 }
 
-fn print(drain: &DrainArgs, answer: &NodeAnswer, text: impl std::fmt::Display) -> Result<(), CommandError> {
+fn print(drain: &DrainArgs, answer: &RawResponse, text: impl std::fmt::Display) -> Result<(), CommandError> {
     match drain.json {
-        true => output::bytes(&[&answer.body[..], b"\n"].concat()),
+        true => output::raw_line(answer.body()),
         false => output::line(text),
     }
 }

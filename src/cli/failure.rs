@@ -1,9 +1,9 @@
 //! The errors of commands: one sentence for people, and one exit code for programs.
 
-use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
-use reqwest::StatusCode;
+use causeway_client::RawResponse;
 
 pub(super) const EMPTY_KEY: &str = "a key is empty, which no key can be";
 
@@ -22,14 +22,8 @@ pub(super) enum CommandError {
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
     /// A node refused the request.
-    #[error("{url} answered {}: {why}", status.as_u16())]
-    Refused {
-        /// The address of the request.
-        url: String,
-        status: StatusCode,
-        /// The reason that the node gave.
-        why: String,
-    },
+    #[error("{url} answered {status}: {why}")]
+    Refused { url: String, status: u16, why: String },
     /// A file named by the command line can't be used.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
@@ -43,22 +37,28 @@ pub(super) enum CommandError {
 
 /// No node answered the request.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {tried}{}", if *.asked { "" } else { "; is a node running there? --node or CAUSEWAY_NODE names another" })]
+#[error("no answer from {tried}{}", if *.sent { "" } else { "; is a node running there? --node or CAUSEWAY_NODE names another" })]
 pub(super) struct NoAnswer {
     /// The nodes that were tried, each with the reason why it did not answer.
     pub(super) tried: String,
     /// Whether the request may have reached a node.
-    pub(super) asked: bool,
+    pub(super) sent: bool,
 }
 
 impl CommandError {
-    /// Whether another attempt may succeed.
-    pub(super) fn may_pass(&self) -> bool {
-        match self {
-            Self::NoAnswer(_) => true,
-            Self::Refused { status, .. } => status.is_server_error(),
-            _ => false,
-        }
+    /// Returns the error for an answer that no node would send.
+    pub(super) fn bad_answer(answer: &RawResponse, why: impl fmt::Display) -> Self {
+        Self::NotDone(format!("{}: not the answer of a node: {why}", answer.url))
+    }
+
+    /// Returns the error for an event or a list entry that no node would send.
+    pub(super) fn bad_json(error: serde_json::Error) -> Self {
+        Self::NotDone(format!("not the answer of a node: {error}"))
+    }
+
+    /// Returns a function that adds the path to an I/O error.
+    pub(super) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::File { path: path.to_owned(), source }
     }
 
     /// Returns the exit code, as `--help` and `docs/commands.md` list it.

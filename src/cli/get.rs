@@ -1,10 +1,10 @@
 //! `causeway get`: prints the value of a key.
 
+use causeway_client::{RawRequest, Sibling, Siblings};
 use clap::Args;
-use reqwest::StatusCode;
-use serde::Deserialize;
+use humantime::format_rfc3339_millis;
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY};
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, Table};
@@ -30,22 +30,6 @@ pub struct GetArgs {
     nodes: NodeAddresses,
 }
 
-/// The parts of the JSON that the table shows.
-#[derive(Deserialize)]
-struct ReadAnswer {
-    siblings: Vec<ReadSibling>,
-    #[serde(default)]
-    left_out: u64,
-}
-
-#[derive(Deserialize)]
-struct ReadSibling {
-    value: String,
-    dot: String,
-    written_at: String,
-    arrival: u64,
-}
-
 pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&get.nodes, own)?;
     let resolve = match (get.all || get.json, get.newest) {
@@ -56,19 +40,18 @@ pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result
     if get.key.is_empty() {
         return Err(CommandError::Usage(EMPTY_KEY.to_owned()));
     }
-    let ask = NodeRequest::get("read").query("key", &get.key).query("resolve", resolve);
-    let answer = client.ask(&get.session.sent_with(ask)?).await?;
-    if answer.status == StatusCode::NOT_FOUND && answer.header("causeway-siblings") == Some("0") {
+    let ask = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
+    let answer = client.send(&get.session.sent_with(ask)?).await?;
+    if answer.status() == 404 && answer.header("causeway-siblings") == Some("0") {
         get.session.keep(&answer)?;
         return Err(CommandError::No(format!("key not found: '{}'", output::shown(&get.key))));
     }
-    let answer = get.session.taken(answer)?;
-    get.session.keep(&answer)?;
+    get.session.accept(&answer)?;
     if get.all {
-        return table(answer.json()?);
+        return table(parse(&answer)?);
     }
-    output::bytes(&answer.body)?;
-    if get.json || (output::is_terminal() && answer.body.last() != Some(&b'\n')) {
+    output::bytes(answer.body())?;
+    if get.json || (output::is_terminal() && answer.body().last() != Some(&b'\n')) {
         output::bytes(b"\n")?;
     }
     match answer.header("causeway-siblings") {
@@ -80,9 +63,10 @@ pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result
     Ok(())
 }
 
-fn table(answer: ReadAnswer) -> Result<(), CommandError> {
+fn table(answer: Siblings) -> Result<(), CommandError> {
     let mut table = Table::new(&["WRITTEN AT", "DOT", "ARRIVAL", "VALUE"]);
-    for ReadSibling { value, dot, written_at, arrival } in answer.siblings {
+    for Sibling { value, dot, written_at, arrival, .. } in answer.siblings {
+        let written_at = format_rfc3339_millis(written_at).to_string();
         table.row(vec![written_at.into(), dot.into(), arrival.to_string().into(), output::shown(&value).into()]);
     }
     output::line(table)?;

@@ -4,55 +4,35 @@
 //! and the answer only says that the server is ready. So the check does not depend on the names in the certificate, and
 //! works while its file is being replaced.
 
+use std::error::Error;
 use std::time::Duration;
 
-use reqwest::{Client, StatusCode};
-use rustls::ClientConfig;
+use causeway_client::{Client, RawRequest};
+use reqwest::StatusCode;
 
-use super::client::why;
+use super::failure::CommandError;
 use super::nodes::EnvironmentNode;
 use crate::security::tls::{self, ServerTrust};
 
 /// The time limit for the node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a node does not count as ready.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NotReady {
-    /// The node did not answer.
-    #[error("not ready: {url}: {why}")]
-    NoAnswer {
-        /// The address of the request.
-        url: String,
-        why: String,
-    },
-    /// The node answered that it is not ready.
-    #[error("not ready: {url} answered {status}: {body}")]
-    Answered {
-        /// The address of the request.
-        url: String,
-        status: StatusCode,
-        body: String,
-    },
+/// Asks a node whether it is ready.
+pub(super) async fn healthcheck(node: &EnvironmentNode) -> Result<(), CommandError> {
+    let node = node.origin();
+    let why = match ask(&node).await {
+        Ok((StatusCode::OK, _)) => return Ok(()),
+        Ok((status, body)) => format!("{node}/readyz answered {status}: {}", body.trim()),
+        Err(error) => format!("{node}/readyz: {error}"),
+    };
+    Err(CommandError::No(format!("not ready: {why}")))
 }
 
-/// Asks a node whether it is ready. Needs a tokio runtime.
-pub(super) async fn healthcheck(node: &EnvironmentNode) -> Result<(), NotReady> {
-    let url = format!("{}/readyz", node.origin());
-    let no_answer = |why: String| NotReady::NoAnswer { url: url.clone(), why };
-    let tls = tls::calls(ServerTrust::Anybody, None).map_err(|error| no_answer(error.to_string()))?;
-    let (status, body) = ask(&url, tls).await.map_err(|error| no_answer(why(&error, TIMEOUT)))?;
-    match status {
-        StatusCode::OK => Ok(()),
-        _ => Err(NotReady::Answered { url, status, body: body.trim().to_owned() }),
-    }
-}
-
-async fn ask(url: &str, tls: ClientConfig) -> Result<(StatusCode, String), reqwest::Error> {
-    // The proxy of the environment is not for this machine's own address.
-    let client = Client::builder().no_proxy().timeout(TIMEOUT).tls_backend_preconfigured(tls).build()?;
-    let response = client.get(url).send().await?;
-    Ok((response.status(), response.text().await?))
+async fn ask(node: &str) -> Result<(StatusCode, String), Box<dyn Error>> {
+    let tls = tls::calls(ServerTrust::Anybody, None)?;
+    let client = Client::builder([node]).timeout(TIMEOUT).connect_timeout(TIMEOUT).tls_config(tls).build()?;
+    let answer = client.send(node, &RawRequest::get("/readyz")).await?;
+    Ok((answer.status().try_into()?, String::from_utf8_lossy(answer.body()).into_owned()))
 }
 
 #[cfg(test)]
@@ -65,7 +45,7 @@ mod tests {
 
     use super::*;
 
-    async fn check(listen: SocketAddr) -> Result<(), NotReady> {
+    async fn check(listen: SocketAddr) -> Result<(), CommandError> {
         healthcheck(&EnvironmentNode { listen, certificate: None }).await
     }
 

@@ -1,10 +1,11 @@
 //! `causeway keys` and `causeway conflicts`: lists all keys, or those with several values.
 
+use causeway_client::{RawRequest, Sibling, Siblings};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::NodeClient;
 use super::failure::CommandError;
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, Table};
@@ -31,21 +32,8 @@ struct KeysAnswer {
     next: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct ConflictingKey {
-    key: String,
-    siblings: Vec<ConflictingValue>,
-}
-
-#[derive(Deserialize)]
-struct ConflictingValue {
-    value: String,
-    dot: String,
-    written_at: String,
-}
-
 pub(super) async fn list(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
-    pages(keys, "keys", own, |page| {
+    pages(keys, "/keys", own, |page| {
         let names = page.iter().filter_map(|key| key["key"].as_str());
         names.map(output::escaped).try_for_each(output::line)
     })
@@ -53,17 +41,13 @@ pub(super) async fn list(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Res
 }
 
 pub(super) async fn conflicts(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
-    pages(keys, "conflicts", own, |page| {
+    pages(keys, "/conflicts", own, |page| {
         let mut table = Table::new(&["KEY", "WRITTEN AT", "DOT", "VALUE"]);
         for key in page {
-            let ConflictingKey { key, siblings } = ConflictingKey::deserialize(key).map_err(CommandError::strange)?;
-            for ConflictingValue { value, dot, written_at } in siblings {
-                table.row(vec![
-                    output::shown(&key).into(),
-                    written_at.into(),
-                    dot.into(),
-                    output::shown(&value).into(),
-                ]);
+            let Siblings { key, siblings, .. } = Siblings::deserialize(key).map_err(CommandError::bad_json)?;
+            for Sibling { value, dot, written_at, .. } in siblings {
+                let time = humantime::format_rfc3339_millis(written_at).to_string();
+                table.row(vec![output::shown(&key).into(), time.into(), dot.into(), output::shown(&value).into()]);
             }
         }
         if page.is_empty() { Ok(()) } else { output::line(table) }
@@ -79,11 +63,10 @@ async fn pages(
     show: impl Fn(&[Value]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let client = NodeClient::new(&keys.nodes, own)?;
-    let mut after = None;
+    let mut after: Option<String> = None;
     loop {
-        let ask = NodeRequest::get(path).query("prefix", &keys.prefix).query("limit", PAGE);
-        let ask = after.into_iter().fold(ask, |ask, after: String| ask.query("after", after));
-        let page: KeysAnswer = client.ask(&ask).await?.taken()?.json()?;
+        let ask = RawRequest::get(path).query("prefix", &*keys.prefix).query("limit", PAGE);
+        let page: KeysAnswer = client.fetch(&ask.query("after", after.as_deref())).await?;
         match keys.json {
             true => page.keys.iter().try_for_each(output::line)?,
             false => show(&page.keys)?,

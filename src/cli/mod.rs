@@ -9,7 +9,6 @@ mod backup;
 mod client;
 mod completions;
 mod drain;
-mod events;
 mod failure;
 mod get;
 mod healthcheck;
@@ -213,11 +212,8 @@ async fn carry_out(command: &CliCommand, own: EnvironmentNodeResult<'_>) -> Resu
         CliCommand::Token(token) => token::run(token),
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
-        CliCommand::Healthcheck => {
-            // The exit code must not be 2, which Docker reserves in health checks.
-            let own = own().map_err(CommandError::No)?;
-            healthcheck::healthcheck(&own).await.map_err(|not_ready| CommandError::No(not_ready.to_string()))
-        }
+        // The exit code must not be 2, which Docker reserves in health checks.
+        CliCommand::Healthcheck => healthcheck::healthcheck(&own().map_err(CommandError::No)?).await,
     }
 }
 

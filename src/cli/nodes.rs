@@ -42,14 +42,14 @@ pub(super) struct NodeAddresses {
 
 impl NodeAddresses {
     /// Returns the addresses of the nodes, and the TLS configuration for connections to them.
-    pub(super) fn resolve(&self, own: EnvironmentNodeResult) -> Result<(Vec<Url>, ClientConfig), CommandError> {
+    pub(super) fn resolve(&self, own: EnvironmentNodeResult) -> Result<(Vec<String>, ClientConfig), CommandError> {
         let named: Vec<&str> = self.nodes.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
         if named.is_empty() {
             let own = own().map_err(CommandError::Usage)?;
             return Ok((vec![url_of(&own.origin())?], own.calls()?));
         }
         let urls = named.into_iter().map(url_of).collect::<Result<Vec<_>, _>>()?;
-        let is_secure = urls.iter().any(|url| url.scheme() == "https");
+        let is_secure = urls.iter().any(|url| url.starts_with("https:"));
         let authorities = match self.ca_file.as_ref().filter(|path| is_secure && !path.is_empty()).map(Path::new) {
             Some(path) => Some(TrustedAuthorities::parse(&read_file(path)?).map_err(|why| unusable(path, &why))?),
             None if is_secure => {
@@ -79,7 +79,7 @@ impl EnvironmentNode {
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, CommandError> {
-    fs::read(path).map_err(|source| CommandError::File { path: path.to_owned(), source })
+    fs::read(path).map_err(CommandError::file(path))
 }
 
 fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
@@ -91,7 +91,8 @@ fn calls(believes: ServerTrust<'_>) -> Result<ClientConfig, CommandError> {
     tls::calls(believes, None).map_err(|error| CommandError::NotDone(format!("can't speak TLS: {error}")))
 }
 
-fn url_of(text: &str) -> Result<Url, CommandError> {
+/// Returns the URL of a node, without a slash at its end.
+fn url_of(text: &str) -> Result<String, CommandError> {
     let wrong = |why: &str| {
         CommandError::Usage(format!(
             "'{text}' is not a node: {why} (expected http://HOST:PORT, https://HOST:PORT, HOST:PORT or PORT)"
@@ -106,14 +107,9 @@ fn url_of(text: &str) -> Result<Url, CommandError> {
     let url = Url::parse(&full).map_err(|error| wrong(&error.to_string()))?;
     match url.scheme() {
         "http" | "https" if url.query().is_some() || url.fragment().is_some() => Err(wrong("it has more than a path")),
-        "http" | "https" => Ok(url),
+        "http" | "https" => Ok(url.as_str().trim_end_matches('/').to_owned()),
         other => Err(wrong(&format!("nodes speak http or https, not {other}"))),
     }
-}
-
-/// Returns the address as users write it, without a slash at its end.
-pub(super) fn shown(node: &Url) -> &str {
-    node.as_str().trim_end_matches('/')
 }
 
 /// Returns an address that clients can connect to: if the node listens on all addresses, the loopback address.
@@ -135,7 +131,7 @@ mod tests {
         let nodes = NodeAddresses { nodes: nodes.iter().map(|node| (*node).to_owned()).collect(), ca_file: None };
         let own = || Ok(EnvironmentNode { listen: (Ipv4Addr::UNSPECIFIED, 8002).into(), certificate: None });
         let (urls, _) = nodes.resolve(&own).map_err(|failure| failure.to_string())?;
-        Ok(urls.iter().map(|url| shown(url).to_owned()).collect())
+        Ok(urls)
     }
 
     #[test]

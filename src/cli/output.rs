@@ -1,7 +1,7 @@
 //! The output of commands: results on standard output, notes on standard error, and tables.
 //!
 //! There are colours only on a terminal, and none if `NO_COLOR` is set. Control characters in keys and values are
-//! escaped, so that they can't control the terminal; only `bytes` prints them unchanged.
+//! escaped, so that they can't control the terminal; only `bytes` and `raw_line` print them unchanged.
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -23,6 +23,11 @@ pub(super) fn bytes(bytes: &[u8]) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
     out.write_all(bytes)?;
     Ok(out.flush()?)
+}
+
+/// Prints bytes unchanged, and ends the line.
+pub(super) fn raw_line(line: &[u8]) -> Result<(), CommandError> {
+    bytes(&[line, b"\n"].concat())
 }
 
 /// Prints a line, with its styles if the output can show them.

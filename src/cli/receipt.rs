@@ -1,9 +1,10 @@
 //! `causeway receipt`: shows which nodes have a write.
 
+use causeway_client::RawRequest;
 use clap::Args;
 use serde::Deserialize;
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::{NodeClient, parse};
 use super::failure::CommandError;
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, BAD, Cell, GOOD, Table};
@@ -41,11 +42,11 @@ struct BlockedReason {
 
 pub(super) async fn run(receipt: &ReceiptArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&receipt.nodes, own)?;
-    let answer = client.ask(&NodeRequest::get_below("writes", &receipt.dot)).await?.taken()?;
+    let answer = client.ask(&RawRequest::get("/writes").segment(&receipt.dot)).await?;
     if receipt.json {
-        return output::bytes(&[&answer.body[..], b"\n"].concat());
+        return output::raw_line(answer.body());
     }
-    let ReceiptAnswer { nodes } = answer.json()?;
+    let ReceiptAnswer { nodes } = parse(&answer)?;
     let mut table = Table::new(&["NODE", "HAS IT", "VISIBLE AT", "WHY NOT"]);
     for ReceiptNode { node, address, has, visible_at, blocked_by } in nodes {
         let name = node.map(|node| node.to_string()).or(address).unwrap_or_default();

@@ -1,15 +1,14 @@
 //! Sessions: the causal context that a command sends, and the file that keeps it for the next command.
 
-use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use causeway_client::{Lack, Problem, RawRequest, RawResponse};
 use clap::Args;
-use serde::Deserialize;
 
-use super::client::{NodeAnswer, NodeRequest, TIMEOUT};
+use super::client::{TIMEOUT, check_status};
 use super::failure::CommandError;
 
 /// How many origins an error names at most.
@@ -34,32 +33,6 @@ pub(super) struct SavedSession {
     wait: Option<f64>,
 }
 
-/// The parts of a refusal that help to explain it.
-#[derive(Deserialize)]
-struct RefusalDetails {
-    #[serde(rename = "type")]
-    kind: String,
-    #[serde(default)]
-    lacking: Vec<MissingWrites>,
-}
-
-/// The ops of one origin that the context includes and the node lacks.
-#[derive(Deserialize)]
-struct MissingWrites {
-    origin: String,
-    wanted: u64,
-    have: u64,
-    obtainable: bool,
-}
-
-impl fmt::Display for MissingWrites {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { origin, wanted, have, obtainable } = self;
-        let outlook = if *obtainable { "the rest can still come" } else { "no node has the rest any more" };
-        write!(f, "of origin {origin} it has {have} of {wanted} ops, {outlook}")
-    }
-}
-
 /// Parses a number of seconds.
 pub(super) fn seconds(text: &str) -> Result<f64, String> {
     let seconds: Option<f64> = text.parse().ok();
@@ -69,7 +42,7 @@ pub(super) fn seconds(text: &str) -> Result<f64, String> {
 
 impl SavedSession {
     /// Adds the context and the time limit for it to a request.
-    pub(super) fn sent_with(&self, mut ask: NodeRequest) -> Result<NodeRequest, CommandError> {
+    pub(super) fn sent_with(&self, mut ask: RawRequest) -> Result<RawRequest, CommandError> {
         if let Some(context) = self.context()? {
             ask = ask.header("causal-context", context);
         }
@@ -79,7 +52,8 @@ impl SavedSession {
         Ok(ask)
     }
 
-    fn context(&self) -> Result<Option<String>, CommandError> {
+    /// Returns the context to send, if there is one.
+    pub(super) fn context(&self) -> Result<Option<String>, CommandError> {
         let (text, place) = match (&self.context, &self.context_file) {
             (Some(text), _) => (text.clone(), "--context".to_owned()),
             (None, Some(path)) => (stored(path)?, path.display().to_string()),
@@ -94,32 +68,21 @@ impl SavedSession {
         Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
     }
 
-    /// Whether there is a context to send.
-    pub(super) fn has_context(&self) -> Result<bool, CommandError> {
-        Ok(self.context()?.is_some())
+    /// Saves the context of a successful answer. Turns a refusal into an error, with a hint if it is about the context.
+    pub(super) fn accept(&self, answer: &RawResponse) -> Result<(), CommandError> {
+        check_status(answer, answer.problem().and_then(|problem| self.hint(&problem)))?;
+        self.keep(answer)
     }
 
-    /// Returns the answer, or an error if the node refused the request. If the refusal is about the context, the error
-    /// includes a hint.
-    pub(super) fn taken(&self, answer: NodeAnswer) -> Result<NodeAnswer, CommandError> {
-        let hint = self.hint(&answer);
-        answer.taken().map_err(|failure| match (failure, hint) {
-            (CommandError::Refused { url, status, why }, Some(hint)) => {
-                CommandError::Refused { url, status, why: format!("{why}; {hint}") }
-            }
-            (failure, _) => failure,
-        })
-    }
-
-    fn hint(&self, answer: &NodeAnswer) -> Option<String> {
-        let RefusalDetails { kind, lacking } = answer.problem()?;
-        match &*kind {
+    fn hint(&self, problem: &Problem) -> Option<String> {
+        match &*problem.problem_type {
             "/problems/bad-context" => {
                 self.context_file.as_ref().map(|path| format!("it is from the file {}", path.display()))
             }
             "/problems/context-not-reached" => {
+                let lacking = problem.lacking();
                 let waiting = lacking.iter().any(|lacking| lacking.obtainable);
-                let mut said: Vec<String> = lacking.iter().take(MAX_LACKING).map(MissingWrites::to_string).collect();
+                let mut said: Vec<String> = lacking.iter().take(MAX_LACKING).map(describe).collect();
                 let more = lacking.len().saturating_sub(MAX_LACKING);
                 said.extend((more > 0).then(|| format!("{more} more origins")));
                 said.extend(waiting.then(|| "--wait SECONDS gives it longer".to_owned()));
@@ -135,10 +98,11 @@ impl SavedSession {
 
     /// Writes the context of the answer to the context file, if there is one. An answer without a context is an error:
     /// it is not from a node.
-    pub(super) fn keep(&self, answer: &NodeAnswer) -> Result<(), CommandError> {
-        let context = answer.context()?;
+    pub(super) fn keep(&self, answer: &RawResponse) -> Result<(), CommandError> {
+        let context = answer.header("causal-context");
+        let context = context.ok_or_else(|| CommandError::bad_answer(answer, "it has no Causal-Context"))?;
         match &self.context_file {
-            Some(path) => fs::write(path, format!("{context}\n")).map_err(about(path)),
+            Some(path) => fs::write(path, format!("{context}\n")).map_err(CommandError::file(path)),
             None => Ok(()),
         }
     }
@@ -147,10 +111,11 @@ impl SavedSession {
 fn stored(path: &Path) -> Result<String, CommandError> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.map_err(about(path)),
+        read => read.map_err(CommandError::file(path)),
     }
 }
 
-fn about(path: &Path) -> impl FnOnce(io::Error) -> CommandError {
-    move |source| CommandError::File { path: path.to_owned(), source }
+fn describe(Lack { origin, wanted, have, obtainable, .. }: &Lack) -> String {
+    let outlook = if *obtainable { "the rest can still come" } else { "no node has the rest any more" };
+    format!("the node has {have} of {wanted} ops of origin {origin}, {outlook}")
 }

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 
+use causeway_client::RawRequest;
 use clap::Args;
-use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY, NoAnswer};
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output;
@@ -54,40 +54,36 @@ struct SetAnswer {
 pub(super) async fn run(set: &SetArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&set.nodes, own)?;
     let values = values(&set.entries, &set.delete, &mut io::stdin().lock())?;
-    let mut ask = NodeRequest::new(Method::PATCH, "set").json(json!({ "values": values }).to_string());
-    if let Some(acks) = &set.acks {
-        ask = ask.query("acks", acks);
+    if set.replaces.as_deref() == Some("seen") && set.session.context()?.is_none() {
+        let detail = "--replaces seen needs a context: use --context, or a --context-file that has one";
+        return Err(CommandError::Usage(detail.to_owned()));
     }
-    if let Some(replaces) = &set.replaces {
-        if replaces == "seen" && !set.session.has_context()? {
-            let detail = "--replaces seen needs what was seen: --context, or a --context-file with a context in it";
-            return Err(CommandError::Usage(detail.to_owned()));
-        }
-        ask = ask.query("replaces", replaces);
-    }
+    let mut ask = RawRequest::json("PATCH", "/set", &json!({ "values": values }))
+        .query("acks", set.acks.as_deref())
+        .query("replaces", set.replaces.as_deref());
     if let Some(name) = &set.idempotency_key {
         if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(CommandError::Usage("an idempotency key is of visible ASCII characters".to_owned()));
         }
         ask = ask.header("idempotency-key", name);
     }
-    let answer = match client.ask(&set.session.sent_with(ask)?).await {
-        Err(CommandError::NoAnswer(NoAnswer { tried, asked: true })) => {
+    let answer = match client.send(&set.session.sent_with(ask)?).await {
+        Err(NoAnswer { tried, sent: true }) => {
             let unknown = "whether the write was made is unknown; with --idempotency-key it can be sent again";
             return Err(CommandError::NotDone(format!("no answer from {tried}; {unknown}")));
         }
-        answer => set.session.taken(answer?)?,
+        answer => answer?,
     };
-    set.session.keep(&answer)?;
-    let written: SetAnswer = answer.json()?;
+    set.session.accept(&answer)?;
+    let written: SetAnswer = parse(&answer)?;
     match set.json {
-        true => output::bytes(&[&answer.body[..], b"\n"].concat())?,
+        true => output::raw_line(answer.body())?,
         false => output::line(&written.dot)?,
     }
     if answer.header("idempotency-replayed") == Some("true") {
         output::note("this write was made before, and was not made again");
     }
-    if answer.status == StatusCode::ACCEPTED {
+    if answer.status() == 202 {
         let nodes: Vec<String> = written.durable_on.iter().map(u32::to_string).collect();
         let nodes = nodes.join(", ");
         return Err(CommandError::No(format!(

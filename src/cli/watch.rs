@@ -1,21 +1,14 @@
 //! `causeway watch`: prints changes as they become visible on a node.
 
-use std::fmt;
-use std::time::Duration;
-
+use causeway_client::{Change, Entry, RawEvent, RawRequest, RawResponse};
 use clap::Args;
-use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::client::{EVENTS, NodeClient, NodeRequest};
-use super::events::{EventStream, ReceivedEvent};
+use super::client::{EVENTS, NodeClient};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses, shown};
+use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output;
-
-/// The pause between two attempts to connect again.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// The arguments of `causeway watch`.
 #[derive(Clone, Debug, Args)]
@@ -30,34 +23,6 @@ pub struct WatchArgs {
     json: bool,
     #[command(flatten)]
     nodes: NodeAddresses,
-}
-
-/// The parts of a change that a line shows.
-#[derive(Deserialize)]
-struct WatchedChange {
-    dot: String,
-    written_at: String,
-    entries: Vec<WatchedEntry>,
-}
-
-#[derive(Deserialize)]
-struct WatchedEntry {
-    key: String,
-    value: Option<String>,
-}
-
-impl fmt::Display for WatchedChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (count, WatchedEntry { key, value }) in self.entries.iter().enumerate() {
-            let end = if count > 0 { "\n" } else { "" };
-            write!(f, "{end}{}  {}  {}", self.written_at, self.dot, output::shown(key))?;
-            match value {
-                Some(value) => write!(f, " = {}", output::shown(value))?,
-                None => f.write_str(" deleted")?,
-            }
-        }
-        Ok(())
-    }
 }
 
 pub(super) async fn run(watch: &WatchArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
@@ -76,40 +41,27 @@ pub(super) async fn run(watch: &WatchArgs, own: EnvironmentNodeResult<'_>) -> Re
 
 /// Prints changes until there is an error or the output is closed. Connects again if the connection is lost.
 async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<String>) -> Result<(), CommandError> {
+    let request = RawRequest::get("/watch").query("prefix", watch.prefix.as_deref());
+    let mut events = client.stream(&request.clone().query("after", cursor.as_deref()), EVENTS).await?;
     // A cursor is valid at one node only, so the command stays with the first node that answered.
-    let mut node: Option<Url> = None;
+    let node = events.node.clone();
     loop {
-        let nodes = node.as_ref().map_or(client.nodes(), std::slice::from_ref);
-        let mut ask = NodeRequest::get("watch");
-        if let Some(prefix) = &watch.prefix {
-            ask = ask.query("prefix", prefix);
-        }
-        if let Some(cursor) = &*cursor {
-            ask = ask.query("after", cursor);
-        }
-        match client.stream(nodes, &ask, EVENTS).await {
-            Ok((answered, response)) => {
-                let lost = print(watch, EventStream::of(response), cursor).await?;
-                output::note(format_args!("{}: {lost}; trying again", shown(&answered)));
-                node = Some(answered);
-            }
-            Err(failure) if node.is_some() && failure.may_pass() => {}
-            Err(failure) => return Err(failure),
-        }
-        tokio::time::sleep(PAUSE).await;
+        let why = print(watch, events, cursor).await?;
+        output::note(format_args!("{node}: {why}; trying again"));
+        events = client.only(&node).reconnect(&request.clone().query("after", cursor.as_deref())).await?;
     }
 }
 
 /// Prints events until the stream ends, and returns why it ended.
 async fn print(
     watch: &WatchArgs,
-    mut events: EventStream,
+    mut events: RawResponse,
     cursor: &mut Option<String>,
 ) -> Result<String, CommandError> {
-    while let Some(ReceivedEvent { id, name, data }) = events.next().await {
+    while let Ok(Some(RawEvent { id, name, data, .. })) = events.event().await {
         match &*name {
             "change" if watch.json => output::line(with_cursor(&data, id.as_deref())?)?,
-            "change" => output::line(parsed::<WatchedChange>(&data)?)?,
+            "change" => output::line(lines(&parsed(&data)?))?,
             "closed" => {
                 let reason = parsed::<Map<String, Value>>(&data)?;
                 return Ok(match reason.get("reason").and_then(Value::as_str) {
@@ -133,8 +85,18 @@ async fn print(
     Ok("the connection was lost".to_owned())
 }
 
+/// Returns one line for each key of a change.
+fn lines(Change { dot, written_at, entries, .. }: &Change) -> String {
+    let time = humantime::format_rfc3339_millis(*written_at);
+    let line = |Entry { key, value, .. }: &Entry| match value {
+        Some(value) => format!("{time}  {dot}  {} = {}", output::shown(key), output::shown(value)),
+        None => format!("{time}  {dot}  {} deleted", output::shown(key)),
+    };
+    entries.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
 fn parsed<'a, T: Deserialize<'a>>(data: &'a str) -> Result<T, CommandError> {
-    serde_json::from_str(data).map_err(|error| CommandError::NotDone(format!("not an event of a node: {error}")))
+    serde_json::from_str(data).map_err(CommandError::bad_json)
 }
 
 fn with_cursor(data: &str, cursor: Option<&str>) -> Result<String, CommandError> {
@@ -154,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_change_is_a_line_each_key() {
-        let lines = parsed::<WatchedChange>(CHANGE).unwrap().to_string();
+        let lines = lines(&parsed(CHANGE).unwrap());
         assert_eq!(
             lines,
             "2026-11-24T14:08:11.532Z  1.9c77d1f0a3b25e64.12  a = 1\\n2\n\

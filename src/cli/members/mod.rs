@@ -2,9 +2,10 @@
 
 mod view;
 
+use causeway_client::RawRequest;
 use clap::Args;
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::NodeClient;
 use super::failure::CommandError;
 use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, counted};
@@ -22,7 +23,7 @@ pub struct MembersArgs {
 
 pub(super) async fn run(members: &MembersArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&members.nodes, own)?;
-    let cluster: MembersAnswer = client.ask(&NodeRequest::get("cluster")).await?.taken()?.json()?;
+    let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
     let disagreements = cluster.disagreements();
     match members.json {
         true => output::line(cluster.report(&disagreements))?,

@@ -2,21 +2,15 @@
 
 mod view;
 
-use std::time::Duration;
-
+use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
-use reqwest::Url;
 
-use super::client::{EVENTS, NodeClient, NodeRequest, TIMEOUT};
-use super::events::EventStream;
+use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses, shown};
+use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output;
 use view::StatusAnswer;
 pub(super) use view::age;
-
-/// The pause between two attempts to connect again.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
@@ -39,34 +33,30 @@ pub(super) async fn run(status: &StatusArgs, own: EnvironmentNodeResult<'_>) -> 
     if status.watch {
         return watch(status, &client).await;
     }
-    let answer = client.ask(&NodeRequest::get("cluster")).await?.taken()?;
-    let cluster: StatusAnswer = answer.json()?;
+    let answer = client.ask(&RawRequest::get("/cluster")).await?;
+    let cluster: StatusAnswer = parse(&answer)?;
     match status.json {
-        true => output::bytes(&[&answer.body[..], b"\n"].concat()),
+        true => output::raw_line(answer.body()),
         false => output::line(cluster),
     }
 }
 
 async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CommandError> {
-    let mut node: Option<Url> = None;
+    let request = RawRequest::get("/cluster/events");
+    let mut events = client.stream(&request, EVENTS).await?;
     loop {
+        let node = events.node.clone();
+        show(status, events).await?;
+        output::note(format_args!("{node}: the connection was lost; trying again"));
         // Ask the last node first, then the others: each of them knows the whole cluster.
-        let nodes: Vec<Url> = node.iter().chain(client.nodes()).cloned().collect();
-        match client.stream(&nodes, &NodeRequest::get("cluster/events").timeout(TIMEOUT), EVENTS).await {
-            Ok((answered, response)) => {
-                show(status, EventStream::of(response)).await?;
-                output::note(format_args!("{}: the connection was lost; trying again", shown(&answered)));
-                node = Some(answered);
-            }
-            Err(failure) if node.is_some() && failure.may_pass() => {}
-            Err(failure) => return Err(failure),
-        }
-        tokio::time::sleep(PAUSE).await;
+        let mut client = client.clone();
+        client.nodes.insert(0, node);
+        events = client.reconnect(&request).await?;
     }
 }
 
-async fn show(status: &StatusArgs, mut events: EventStream) -> Result<(), CommandError> {
-    while let Some(event) = events.next().await {
+async fn show(status: &StatusArgs, mut events: RawResponse) -> Result<(), CommandError> {
+    while let Ok(Some(event)) = events.event().await {
         if event.name != "cluster" {
             continue;
         }
@@ -74,8 +64,7 @@ async fn show(status: &StatusArgs, mut events: EventStream) -> Result<(), Comman
             output::line(event.data)?;
             continue;
         }
-        let cluster: StatusAnswer = serde_json::from_str(&event.data)
-            .map_err(|error| CommandError::NotDone(format!("not an event of a node: {error}")))?;
+        let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CommandError::bad_json)?;
         if output::is_terminal() {
             output::bytes(CLEAR)?;
         }

@@ -9,15 +9,15 @@ mod compare;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use causeway_client::RawRequest;
 use clap::Args;
 use futures_util::future::join_all;
-use reqwest::{StatusCode, Url};
 use serde::Serialize;
 use serde_json::json;
 
-use super::client::{NodeClient, NodeRequest};
+use super::client::NodeClient;
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses, shown};
+use super::nodes::{EnvironmentNodeResult, NodeAddresses};
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
 use compare::{BucketAnswer, Fingerprint, KeyDifference, KeyLocation, Verdict, judge, keys_that_differ};
@@ -60,12 +60,12 @@ struct Difference {
 
 pub(super) async fn run(verify: &VerifyArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&verify.nodes, own)?;
-    if client.nodes().len() < 2 {
+    if client.nodes.len() < 2 {
         let detail = "verify compares nodes: name at least two, with --node URL --node URL or in CAUSEWAY_NODE";
         return Err(CommandError::Usage(detail.to_owned()));
     }
     let mut named = BTreeSet::new();
-    if let Some(again) = client.nodes().iter().map(shown).find(|node| !named.insert(*node)) {
+    if let Some(again) = client.nodes.iter().find(|node| !named.insert(*node)) {
         return Err(CommandError::Usage(format!("the same node twice: {again}; verify compares different ones")));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(verify.wait);
@@ -86,8 +86,8 @@ pub(super) async fn run(verify: &VerifyArgs, own: EnvironmentNodeResult<'_>) -> 
 
 /// The result of one comparison of all nodes.
 struct VerifyRound {
-    fingerprints: Vec<(Url, Fingerprint)>,
-    unanswered: Vec<(Url, CommandError)>,
+    fingerprints: Vec<(String, Fingerprint)>,
+    unanswered: Vec<(String, CommandError)>,
     verdict: Verdict,
 }
 
@@ -117,19 +117,18 @@ async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyR
 }
 
 async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
-    let ask = NodeRequest::get("fingerprint").timeout(FINGERPRINT_TIMEOUT);
-    let answers = join_all(client.nodes().iter().map(|node| client.ask_node(node, &ask))).await;
-    let (mut fingerprints, mut unanswered): (Vec<(Url, Fingerprint)>, Vec<_>) = (Vec::new(), Vec::new());
-    for (node, answer) in client.nodes().iter().zip(answers) {
-        match answer.and_then(|answer| answer.taken()?.json::<Fingerprint>()) {
+    let ask = RawRequest::get("/fingerprint").timeout(FINGERPRINT_TIMEOUT);
+    let answers = join_all(client.nodes.iter().map(async |node| client.only(node).fetch(&ask).await)).await;
+    let (mut fingerprints, mut unanswered): (Vec<(String, Fingerprint)>, Vec<_>) = (Vec::new(), Vec::new());
+    for (node, answer) in client.nodes.iter().zip(answers) {
+        match answer {
             Ok(fingerprint) => fingerprints.push((node.clone(), fingerprint)),
             Err(failure) => unanswered.push((node.clone(), failure)),
         }
     }
-    let mut seen: BTreeMap<u32, &Url> = BTreeMap::new();
+    let mut seen: BTreeMap<u32, &str> = BTreeMap::new();
     for (url, fingerprint) in &fingerprints {
         if let Some(first) = seen.insert(fingerprint.node, url) {
-            let (first, url) = (shown(first), shown(url));
             let detail = format!("{first} and {url} are both node {}: name nodes, not ways to one", fingerprint.node);
             return Err(CommandError::NotDone(detail));
         }
@@ -140,13 +139,13 @@ async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
 
 /// Whether the node is busy and may answer soon.
 fn is_busy(failure: &CommandError) -> bool {
-    matches!(failure, CommandError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
+    matches!(failure, CommandError::Refused { status: 503, .. })
 }
 
 /// Finds the keys that differ between two nodes.
 async fn difference(
     client: &NodeClient,
-    ((one, fingerprint), (other, another)): (&(Url, Fingerprint), &(Url, Fingerprint)),
+    ((one, fingerprint), (other, another)): (&(String, Fingerprint), &(String, Fingerprint)),
     deadline: Instant,
 ) -> Result<Difference, CommandError> {
     let buckets = fingerprint.buckets_that_differ(another);
@@ -163,23 +162,21 @@ async fn difference(
         keys.extend(found);
     }
     keys.truncate(MAX_KEYS);
-    let nodes = [shown(one).to_owned(), shown(other).to_owned()];
+    let nodes = [one.to_owned(), other.to_owned()];
     Ok(Difference { nodes, keys, buckets: buckets.len(), buckets_left_out: buckets.len() - done })
 }
 
 /// Returns a bucket of two nodes that have the same ops. Returns `None` if their ops differ until the deadline.
 async fn both_buckets(
     client: &NodeClient,
-    (one, other): (&Url, &Url),
+    (one, other): (&str, &str),
     bucket: usize,
     deadline: Instant,
 ) -> Result<Option<(BucketAnswer, BucketAnswer)>, CommandError> {
-    let ask = NodeRequest::get("fingerprint").query("bucket", bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
+    let ask = RawRequest::get("/fingerprint").query("bucket", &*bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
+    let (one, other) = (client.only(one), client.only(other));
     loop {
-        let (ours, theirs) = tokio::join!(client.ask_node(one, &ask), client.ask_node(other, &ask));
-        let [ours, theirs] =
-            [ours, theirs].map(|answer| answer.and_then(|answer| answer.taken()?.json::<BucketAnswer>()));
-        match (ours, theirs) {
+        match tokio::join!(one.fetch::<BucketAnswer>(&ask), other.fetch::<BucketAnswer>(&ask)) {
             (Ok(ours), Ok(theirs)) if ours.vector == theirs.vector => return Ok(Some((ours, theirs))),
             (Err(failure), _) | (_, Err(failure)) if !is_busy(&failure) => return Err(failure),
             _ if Instant::now() >= deadline => return Ok(None),
@@ -190,8 +187,8 @@ async fn both_buckets(
 
 fn outcome(
     verdict: &Verdict,
-    fingerprints: &[(Url, Fingerprint)],
-    unanswered: &[(Url, CommandError)],
+    fingerprints: &[(String, Fingerprint)],
+    unanswered: &[(String, CommandError)],
 ) -> Result<(), CommandError> {
     match verdict {
         Verdict::Differ(_) => Err(CommandError::No("nodes that have the same ops hold different states".to_owned())),
@@ -201,7 +198,7 @@ fn outcome(
         }
         Verdict::Equal => Ok(()),
         Verdict::OtherOps => {
-            let ops = |(url, fingerprint): &(Url, Fingerprint)| format!("{} has {} ops", shown(url), fingerprint.ops());
+            let ops = |(url, fingerprint): &(String, Fingerprint)| format!("{url} has {} ops", fingerprint.ops());
             let ops: Vec<String> = fingerprints.iter().map(ops).collect();
             Err(CommandError::NotDone(format!(
                 "could not be compared: the nodes still hold different ops ({}); stop writing, or see with 'causeway \
@@ -214,8 +211,8 @@ fn outcome(
 
 fn report(
     outcome: &Result<(), CommandError>,
-    fingerprints: &[(Url, Fingerprint)],
-    unanswered: &[(Url, CommandError)],
+    fingerprints: &[(String, Fingerprint)],
+    unanswered: &[(String, CommandError)],
     differences: &[Difference],
 ) -> String {
     let result = match outcome {
@@ -224,16 +221,16 @@ fn report(
         Err(_) => "not-compared",
     };
     let answered = fingerprints.iter().map(|(url, Fingerprint { node, vector, keys, fingerprint, .. })| {
-        json!({ "url": shown(url), "node": node, "vector": vector, "keys": keys, "fingerprint": fingerprint })
+        json!({ "url": url, "node": node, "vector": vector, "keys": keys, "fingerprint": fingerprint })
     });
-    let silent = unanswered.iter().map(|(url, failure)| json!({ "url": shown(url), "error": failure.to_string() }));
+    let silent = unanswered.iter().map(|(url, failure)| json!({ "url": url, "error": failure.to_string() }));
     let nodes: Vec<_> = answered.chain(silent).collect();
     json!({ "result": result, "nodes": nodes, "differences": differences }).to_string()
 }
 
 fn describe(
     outcome: &Result<(), CommandError>,
-    fingerprints: &[(Url, Fingerprint)],
+    fingerprints: &[(String, Fingerprint)],
     differences: &[Difference],
 ) -> Result<(), CommandError> {
     if let (Ok(()), [(_, Fingerprint { keys, fingerprint, .. }), ..]) = (outcome, fingerprints) {
