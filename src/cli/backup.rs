@@ -67,7 +67,7 @@ pub(super) async fn run(backup: &BackupArgs, own: EnvironmentNodeResult<'_>) -> 
     // Handle signals before the file is created: a stop must remove the unfinished file.
     let stop = |kind| signal(kind).map_err(|error| CommandError::NotDone(format!("can't wait for signals: {error}")));
     let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
-    let written = BackupFile::create(file, *force).map_err(|error| match error {
+    let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
             CommandError::Usage(format!("{} is there already; --force replaces it", path.display()))
         }
@@ -77,18 +77,13 @@ pub(super) async fn run(backup: &BackupArgs, own: EnvironmentNodeResult<'_>) -> 
         )),
         other => other.into(),
     })?;
-    let summary = tokio::select! {
-        summary = download(&client, written) => summary?,
+    tokio::select! {
+        received = receive(&client, |piece| written.write(piece)) => received?,
         _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
             return Err(CommandError::NotDone("stopped before the backup was whole".to_owned()));
         }
-    };
-    print(file, &summary, *json, "")
-}
-
-async fn download(client: &NodeClient, mut file: BackupFile) -> Result<BackupSummary, CommandError> {
-    receive(client, |piece| file.write(piece)).await?;
-    Ok(file.finish()?)
+    }
+    print(file, &written.finish()?, *json, "")
 }
 
 /// Requests a backup from a node, and passes its bytes to `take` as they arrive.

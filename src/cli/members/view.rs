@@ -49,65 +49,49 @@ struct MemberLink {
     address: String,
 }
 
-/// A node that the answer mentions.
-struct MemberRow<'a> {
-    node: Option<u32>,
-    address: Option<&'a str>,
-    age_ms: Option<u64>,
-    facts: Option<&'a MemberReport>,
-}
-
-impl MemberRow<'_> {
+impl MemberNode {
     /// Returns the node's list: itself and its peers. A peer whose id is unknown appears by its address. Returns `None`
     /// if the node has never reported its list.
     fn list(&self) -> Option<Vec<String>> {
-        let facts = self.facts?;
+        let facts = self.facts.as_ref()?;
         let named: BTreeSet<u32> = self.node.into_iter().chain(facts.links.iter().filter_map(|link| link.to)).collect();
         let unnamed = facts.links.iter().filter(|link| link.to.is_none()).map(|link| shown(&link.address));
         Some(named.iter().map(u32::to_string).chain(unnamed).collect())
     }
 
     fn lists(&self, id: u32) -> bool {
-        self.node == Some(id) || self.facts.is_some_and(|facts| facts.links.iter().any(|link| link.to == Some(id)))
+        self.node == Some(id)
+            || self.facts.as_ref().is_some_and(|facts| facts.links.iter().any(|link| link.to == Some(id)))
     }
 
     /// Whether the node knows the ids of all its peers.
     fn is_named(&self) -> bool {
-        self.facts.is_some_and(|facts| facts.links.iter().all(|link| link.to.is_some()))
+        self.facts.as_ref().is_some_and(|facts| facts.links.iter().all(|link| link.to.is_some()))
     }
 
     fn removed(&self) -> Option<&BTreeSet<u32>> {
-        self.facts?.removed.as_ref()
+        self.facts.as_ref()?.removed.as_ref()
     }
 
     fn unknown(&self) -> Option<Vec<u32>> {
-        Some(self.facts?.unknown_members.as_ref()?.iter().map(|unknown| unknown.node).collect())
+        Some(self.facts.as_ref()?.unknown_members.as_ref()?.iter().map(|unknown| unknown.node).collect())
     }
 }
 
 impl MembersAnswer {
     /// Returns one row for each node in the list of the asked node, then one for each node that only others know.
-    fn rows(&self) -> Vec<MemberRow<'_>> {
-        let mut rows: Vec<MemberRow> = self
-            .nodes
-            .iter()
-            .map(|MemberNode { node, address, age_ms, facts }| MemberRow {
-                node: *node,
-                address: address.as_deref(),
-                age_ms: *age_ms,
-                facts: facts.as_ref(),
-            })
-            .collect();
-        let mut others: BTreeMap<u32, Option<&str>> = BTreeMap::new();
+    fn rows(&self) -> Vec<MemberNode> {
+        let mut rows = self.nodes.clone();
+        let mut others: BTreeMap<u32, Option<String>> = BTreeMap::new();
         for facts in self.nodes.iter().filter_map(|node| node.facts.as_ref()) {
-            others.extend(facts.links.iter().filter_map(|link| Some((link.to?, Some(&*link.address)))));
+            others.extend(facts.links.iter().filter_map(|link| Some((link.to?, Some(link.address.clone())))));
             for unknown in facts.unknown_members.iter().flatten() {
                 others.entry(unknown.node).or_default();
             }
         }
         let known: BTreeSet<u32> = self.nodes.iter().filter_map(|node| node.node).collect();
         let others = others.into_iter().filter(|(id, _)| !known.contains(id));
-        rows.extend(others.map(|(id, address)| MemberRow { node: Some(id), address, age_ms: None, facts: None }));
+        rows.extend(others.map(|(id, address)| MemberNode { node: Some(id), address, age_ms: None, facts: None }));
         rows
     }
 
@@ -115,10 +99,10 @@ impl MembersAnswer {
     pub(super) fn disagreements(&self) -> Vec<String> {
         let rows = self.rows();
         let ids: BTreeSet<u32> = rows.iter().filter_map(|row| row.node).collect();
-        let removed: BTreeSet<u32> = rows.iter().filter_map(MemberRow::removed).flatten().copied().collect();
+        let removed: BTreeSet<u32> = rows.iter().filter_map(MemberNode::removed).flatten().copied().collect();
         let mut found = Vec::new();
         for id in ids.union(&removed) {
-            let by = |names: &dyn Fn(&MemberRow) -> bool| {
+            let by = |names: &dyn Fn(&MemberNode) -> bool| {
                 let told = rows.iter().filter(|row| row.facts.is_some() && names(row));
                 told.filter_map(|row| row.node).collect::<Vec<u32>>()
             };
@@ -128,11 +112,8 @@ impl MembersAnswer {
             // A node always lists itself. So if nobody lists a node, it has not reported anything.
             let hearing = by(&|row| row.unknown().is_some_and(|unknown| unknown.contains(id)));
             if !listing.is_empty() && !lacking.is_empty() {
-                found.push(format!(
-                    "{} not list {id}, {}",
-                    nodes(&lacking, "does", "do"),
-                    nodes(&listing, "does", "do")
-                ));
+                let (lacking, listing) = (nodes(&lacking, "does", "do"), nodes(&listing, "does", "do"));
+                found.push(format!("{lacking} not list {id}, {listing}"));
             }
             if listing.is_empty() && !hearing.is_empty() {
                 found.push(format!("{} {id}, and nobody lists it", nodes(&hearing, "hears", "hear")));
@@ -149,7 +130,7 @@ impl MembersAnswer {
         let mut table = Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "FACTS", "ADDRESS"]);
         for row in self.rows() {
             let fact = |fact: Option<String>| Cell::from(fact.unwrap_or_else(|| "?".to_owned()));
-            let draining = row.facts.and_then(|facts| facts.draining);
+            let draining = row.facts.as_ref().and_then(|facts| facts.draining);
             table.row(vec![
                 row.node.map_or("?".to_owned(), |node| node.to_string()).into(),
                 fact(row.list().map(|list| list.join(","))),
@@ -159,9 +140,9 @@ impl MembersAnswer {
                     Some(true) => Cell::styled("yes", BAD),
                     told => fact(told.map(|_| "no".to_owned())),
                 },
-                fact(row.facts.map(|facts| shown(&facts.version))),
+                fact(row.facts.as_ref().map(|facts| shown(&facts.version))),
                 age(row.age_ms).into(),
-                row.address.map_or("-".to_owned(), shown).into(),
+                row.address.as_deref().map_or("-".to_owned(), shown).into(),
             ]);
         }
         let head = format!("cluster '{}' as node {} knows it, {}", shown(&self.cluster), self.node, shown(&self.at));
@@ -185,8 +166,8 @@ impl MembersAnswer {
                     "members": row.list(),
                     "removed": row.removed(),
                     "unknown_members": row.unknown(),
-                    "draining": row.facts.and_then(|facts| facts.draining),
-                    "version": row.facts.map(|facts| &facts.version),
+                    "draining": row.facts.as_ref().and_then(|facts| facts.draining),
+                    "version": row.facts.as_ref().map(|facts| &facts.version),
                 })
             })
             .collect();

@@ -1,6 +1,5 @@
 //! Compares the fingerprints of several nodes. Has no I/O.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -75,22 +74,16 @@ impl Fingerprint {
 
 /// Compares the states of nodes that have the same ops. Others can't be compared.
 pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>) -> Verdict {
-    let mut by_ops: BTreeMap<&VectorText, Vec<(usize, &Fingerprint)>> = BTreeMap::new();
-    for (place, fingerprint) in fingerprints.into_iter().enumerate() {
-        by_ops.entry(&fingerprint.vector).or_default().push((place, fingerprint));
-    }
-    let mut differing = Vec::new();
-    for alike in by_ops.values() {
-        let mut states: Vec<(usize, &Fingerprint)> = Vec::new();
-        for (place, fingerprint) in alike {
-            if states.iter().all(|(_, state)| state.fingerprint != fingerprint.fingerprint) {
-                states.push((*place, fingerprint));
-            }
-        }
-        if let [(first, _), others @ ..] = &states[..] {
-            differing.extend(others.iter().map(|(other, _)| (*first, *other)));
+    // For each version vector, its distinct states and their first positions.
+    let mut by_ops: BTreeMap<&VectorText, Vec<(usize, &str)>> = BTreeMap::new();
+    for (position, Fingerprint { vector, fingerprint, .. }) in fingerprints.into_iter().enumerate() {
+        let states = by_ops.entry(vector).or_default();
+        if states.iter().all(|(_, state)| state != fingerprint) {
+            states.push((position, fingerprint));
         }
     }
+    let pairs = by_ops.values().flat_map(|states| states[1..].iter().map(|(other, _)| (states[0].0, *other)));
+    let differing: Vec<_> = pairs.collect();
     match (by_ops.len(), differing.is_empty()) {
         (_, false) => Verdict::Differ(differing),
         (0 | 1, true) => Verdict::Equal,
@@ -108,28 +101,21 @@ pub(super) fn keys_that_differ(one: &BucketAnswer, other: &BucketAnswer) -> (Vec
     };
     let ends = [end(one), end(other)];
     let shown = |key: &&ListedKey| ends.iter().flatten().all(|end| key.key <= *end);
-    let mut ours = one.keys.iter().take_while(shown).peekable();
-    let mut theirs = other.keys.iter().take_while(shown).peekable();
-    let mut differing = Vec::new();
-    loop {
-        let order = match (ours.peek(), theirs.peek()) {
-            (None, None) => break,
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (Some(ours), Some(theirs)) => ours.key.cmp(&theirs.key),
-        };
-        let our = if order.is_le() { ours.next() } else { None };
-        let their = if order.is_ge() { theirs.next() } else { None };
-        let (key, found) = match (our, their) {
-            (Some(our), Some(their)) if our.fingerprint == their.fingerprint => continue,
-            (Some(our), Some(_)) => (&our.key, KeyLocation::Both),
-            (Some(our), None) => (&our.key, KeyLocation::First),
-            (None, Some(their)) => (&their.key, KeyLocation::Second),
-            (None, None) => break,
-        };
-        differing.push(KeyDifference { key: key.clone(), found });
+    let mut by_key: BTreeMap<&str, [Option<&str>; 2]> = BTreeMap::new();
+    for (side, bucket) in [one, other].into_iter().enumerate() {
+        for ListedKey { key, fingerprint } in bucket.keys.iter().take_while(shown) {
+            by_key.entry(key).or_default()[side] = Some(fingerprint);
+        }
     }
-    (differing, ends.iter().all(Option::is_none))
+    let differing = by_key.into_iter().filter(|(_, [first, second])| first != second).map(|(key, fingerprints)| {
+        let found = match fingerprints {
+            [_, None] => KeyLocation::First,
+            [None, _] => KeyLocation::Second,
+            _ => KeyLocation::Both,
+        };
+        KeyDifference { key: key.to_owned(), found }
+    });
+    (differing.collect(), ends.iter().all(Option::is_none))
 }
 
 #[cfg(test)]
