@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::NodeClient;
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted};
 use crate::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
 
@@ -51,7 +51,7 @@ pub struct RestoreArgs {
     json: bool,
 }
 
-pub(super) async fn run(backup: &BackupArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let BackupArgs { file, check, force, json, nodes } = backup;
     if *check {
         let summary = backup::check(file)?;
@@ -59,28 +59,28 @@ pub(super) async fn run(backup: &BackupArgs, own: EnvironmentNodeResult<'_>) -> 
     }
     let client = NodeClient::new(nodes, own)?;
     if let Some(mut stream) = BackupStream::open(file)? {
-        receive(&client, |piece| stream.write(piece)).await?;
+        receive(&client, |chunk| stream.write(chunk)).await?;
         let summary = stream.finish()?;
         output::note(summary_line(file, &summary, ""));
         return Ok(());
     }
     // Handle signals before the file is created: a stop must remove the unfinished file.
-    let stop = |kind| signal(kind).map_err(|error| CommandError::NotDone(format!("can't wait for signals: {error}")));
+    let stop = |kind| signal(kind).map_err(|error| CommandError::Failed(format!("can't wait for signals: {error}")));
     let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
     let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
             CommandError::Usage(format!("{} is there already; --force replaces it", path.display()))
         }
         BackupError::Exists { path } => CommandError::Usage(format!(
-            "{} is there: another backup is being written, or one was cut off; --force begins anew",
+            "{} is there: another backup is being written, or one was interrupted; --force replaces it",
             path.display()
         )),
         other => other.into(),
     })?;
     tokio::select! {
-        received = receive(&client, |piece| written.write(piece)) => received?,
+        received = receive(&client, |chunk| written.write(chunk)) => received?,
         _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
-            return Err(CommandError::NotDone("stopped before the backup was whole".to_owned()));
+            return Err(CommandError::Failed("stopped before the backup was whole".to_owned()));
         }
     }
     print(file, &written.finish()?, *json, "")
@@ -93,9 +93,9 @@ async fn receive(
 ) -> Result<(), CommandError> {
     let mut answer = client.stream(&RawRequest::get("/backup"), CONTENT_TYPE).await?;
     let node = answer.node.clone();
-    let interrupted = |why| CommandError::NotDone(format!("{node}: the download was interrupted: {why}"));
-    while let Some(piece) = answer.chunk().await.map_err(interrupted)? {
-        take(&piece)?;
+    let interrupted = |why| CommandError::Failed(format!("{node}: the download was interrupted: {why}"));
+    while let Some(chunk) = answer.chunk().await.map_err(interrupted)? {
+        take(&chunk)?;
     }
     Ok(())
 }
@@ -131,11 +131,11 @@ fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
 impl From<BackupError> for CommandError {
     fn from(error: BackupError) -> Self {
         match error {
-            BackupError::Damaged { .. } | BackupError::Compressed { .. } => Self::No(error.to_string()),
+            BackupError::Damaged { .. } | BackupError::Compressed { .. } => Self::Negative(error.to_string()),
             BackupError::Exists { .. } => Self::Usage(error.to_string()),
             BackupError::File { path, source } => Self::File { path, source },
             BackupError::Directory(_) if error.is_refusal() => Self::Usage(error.to_string()),
-            BackupError::Directory(_) | BackupError::Superseded { .. } => Self::NotDone(error.to_string()),
+            BackupError::Directory(_) | BackupError::Superseded { .. } => Self::Failed(error.to_string()),
         }
     }
 }

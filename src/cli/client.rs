@@ -11,7 +11,7 @@ use causeway_client::{Client, RawRequest, RawResponse};
 use serde::de::DeserializeOwned;
 
 use super::failure::{CommandError, NoAnswer};
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ pub(super) struct NodeClient {
 }
 
 impl NodeClient {
-    pub(super) fn new(nodes: &NodeAddresses, own: EnvironmentNodeResult) -> Result<Self, CommandError> {
+    pub(super) fn new(nodes: &NodeAddresses, own: NodeLookup) -> Result<Self, CommandError> {
         let (nodes, tls) = nodes.resolve(own)?;
         let mut builder = Client::builder(&nodes).timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT).tls_config(tls);
         if let Some(token) = token()? {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::client::{NodeClient, parse};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted, shown};
 use super::session::seconds;
 
@@ -55,10 +55,12 @@ struct LaggingPeer {
     why: Option<String>,
 }
 
-pub(super) async fn run(drain: &DrainArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(drain: &DrainArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&drain.nodes, own)?;
     if client.nodes.len() != 1 {
-        return Err(CommandError::Usage("drain is about one node: name one, with --node or in CAUSEWAY_NODE".into()));
+        return Err(CommandError::Usage(
+            "drain needs exactly one node: name one, with --node or in CAUSEWAY_NODE".into(),
+        ));
     }
     let answer = client.ask(&RawRequest::json("PUT", "/draining", &json!({"draining": !drain.undo}))).await?;
     if drain.undo {
@@ -77,8 +79,8 @@ pub(super) async fn run(drain: &DrainArgs, own: EnvironmentNodeResult<'_>) -> Re
             if drain.json {
                 print(drain, &answer, "")?;
             }
-            Err(CommandError::No(format!(
-                "node {id} is not drained: {why}. It still takes no writes; drain again to wait for more, or --undo"
+            Err(CommandError::Negative(format!(
+                "node {id} is not drained: {why}. It still takes no writes; drain again to wait longer, or use --undo"
             )))
         }
     }
@@ -90,7 +92,7 @@ async fn wait(
     mut answer: RawResponse,
     deadline: Instant,
 ) -> Result<(RawResponse, DrainState), CommandError> {
-    let mut told = String::new();
+    let mut last_reason = String::new();
     loop {
         let state: DrainState = parse(&answer)?;
         let Some(why) = why_not(&state) else { return Ok((answer, state)) };
@@ -99,9 +101,9 @@ async fn wait(
         if never || now >= deadline {
             return Ok((answer, state));
         }
-        if told != why {
+        if last_reason != why {
             output::progress(format_args!("not yet: {why}"));
-            told = why;
+            last_reason = why;
         }
         tokio::time::sleep(PAUSE.min(deadline - now)).await;
         answer = client.ask(&RawRequest::get("/draining")).await?;
@@ -111,7 +113,7 @@ async fn wait(
 /// Returns why the node can't be removed yet, or `None` if it can.
 fn why_not(state: &DrainState) -> Option<String> {
     let Some(drain) = &state.drain else {
-        return Some("it was restarted, or somebody else has ended it".to_owned());
+        return Some("it was restarted, or another client has ended the draining".to_owned());
     };
     match (drain.done, &drain.behind[..]) {
         (true, _) => None,
@@ -127,7 +129,7 @@ fn lacks(behind: &LaggingPeer) -> String {
     let address = shown(&behind.address);
     let who = behind.node.map_or(format!("the node at {address}"), |node| format!("node {node} ({address})"));
     let what = match behind.ops {
-        None => "has never said what it has".to_owned(),
+        None => "has never reported its progress".to_owned(),
         Some(0) => "had all of it".to_owned(),
         Some(ops) => format!("lacks {}", counted(ops, "op")),
     };

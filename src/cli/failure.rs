@@ -5,20 +5,20 @@ use std::{fmt, io};
 
 use causeway_client::RawResponse;
 
-pub(super) const EMPTY_KEY: &str = "a key is empty, which no key can be";
+pub(super) const EMPTY_KEY: &str = "a key is empty; keys need at least one character";
 
 /// Why a command failed, or that its result is negative.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
     /// The command was executed, and the result is negative: there is no such key, or nodes differ.
     #[error("{0}")]
-    No(String),
+    Negative(String),
     /// The command line is invalid, or names something that can't be used.
     #[error("{0}")]
     Usage(String),
     /// The command failed for another reason.
     #[error("{0}")]
-    NotDone(String),
+    Failed(String),
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
     /// A node refused the request.
@@ -37,7 +37,7 @@ pub(super) enum CommandError {
 
 /// No node answered the request.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {tried}{}", if *.sent { "" } else { "; is a node running there? --node or CAUSEWAY_NODE names another" })]
+#[error("no answer from {tried}{}", if *.sent { "" } else { "; is a node running there? --node or CAUSEWAY_NODE selects another node" })]
 pub(super) struct NoAnswer {
     /// The nodes that were tried, each with the reason why it did not answer.
     pub(super) tried: String,
@@ -48,12 +48,12 @@ pub(super) struct NoAnswer {
 impl CommandError {
     /// Returns the error for an answer that no node would send.
     pub(super) fn bad_answer(answer: &RawResponse, why: impl fmt::Display) -> Self {
-        Self::NotDone(format!("{}: not the answer of a node: {why}", answer.url))
+        Self::Failed(format!("{}: not the answer of a node: {why}", answer.url))
     }
 
     /// Returns the error for an event or a list entry that no node would send.
     pub(super) fn bad_json(error: serde_json::Error) -> Self {
-        Self::NotDone(format!("not the answer of a node: {error}"))
+        Self::Failed(format!("not the answer of a node: {error}"))
     }
 
     /// Returns a function that adds the path to an I/O error.
@@ -65,9 +65,9 @@ impl CommandError {
     pub(super) fn code(&self) -> u8 {
         match self {
             Self::Closed => 0,
-            Self::No(_) => 1,
+            Self::Negative(_) => 1,
             Self::Usage(_) => 2,
-            Self::NotDone(_) | Self::NoAnswer(_) | Self::Refused { .. } | Self::File { .. } | Self::Output(_) => 3,
+            Self::Failed(_) | Self::NoAnswer(_) | Self::Refused { .. } | Self::File { .. } | Self::Output(_) => 3,
         }
     }
 }

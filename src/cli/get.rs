@@ -6,7 +6,7 @@ use humantime::format_rfc3339_millis;
 
 use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY};
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
 use super::session::SavedSession;
 
@@ -30,7 +30,7 @@ pub struct GetArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&get.nodes, own)?;
     let resolve = match (get.all || get.json, get.newest) {
         (true, _) => "all",
@@ -40,11 +40,11 @@ pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result
     if get.key.is_empty() {
         return Err(CommandError::Usage(EMPTY_KEY.to_owned()));
     }
-    let ask = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
-    let answer = client.send(&get.session.sent_with(ask)?).await?;
+    let request = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
+    let answer = client.send(&get.session.apply(request)?).await?;
     if answer.status() == 404 && answer.header("causeway-siblings") == Some("0") {
-        get.session.keep(&answer)?;
-        return Err(CommandError::No(format!("key not found: '{}'", output::shown(&get.key))));
+        get.session.save(&answer)?;
+        return Err(CommandError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
     }
     get.session.accept(&answer)?;
     if get.all {
@@ -56,7 +56,7 @@ pub(super) async fn run(get: &GetArgs, own: EnvironmentNodeResult<'_>) -> Result
     }
     match answer.header("causeway-siblings") {
         Some(count) if !get.json && count != "1" => {
-            output::note(format_args!("the key has {count} siblings, of which this is one; --all shows them"));
+            output::note(format_args!("the key has {count} siblings; --all shows all of them"));
         }
         _ => {}
     }

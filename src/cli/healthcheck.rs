@@ -25,7 +25,7 @@ pub(super) async fn healthcheck(node: &EnvironmentNode) -> Result<(), CommandErr
         Ok((status, body)) => format!("{node}/readyz answered {status}: {}", body.trim()),
         Err(error) => format!("{node}/readyz: {error}"),
     };
-    Err(CommandError::No(format!("not ready: {why}")))
+    Err(CommandError::Negative(format!("not ready: {why}")))
 }
 
 async fn ask(node: &str) -> Result<(StatusCode, String), Box<dyn Error>> {
@@ -68,14 +68,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_status_is_told() {
+    async fn another_status_is_reported() {
         let address = answering("HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nread-only");
         let error = check(address).await.unwrap_err().to_string();
         assert!(error.ends_with("answered 503 Service Unavailable: read-only"), "{error}");
     }
 
     #[tokio::test]
-    async fn a_node_that_is_not_there_is_told_with_its_address() {
+    async fn a_node_that_is_not_there_is_reported_with_its_address() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let error = check(free).await.unwrap_err().to_string();
         assert!(error.contains(&free.to_string()) && error.contains("refused"), "{error}");

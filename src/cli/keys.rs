@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::client::NodeClient;
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
 
 /// How many keys a page has: the most that a node allows.
@@ -32,7 +32,7 @@ struct KeysAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn list(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn list(keys: &KeysArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     pages(keys, "/keys", own, |page| {
         let names = page.iter().filter_map(|key| key["key"].as_str());
         names.map(output::escaped).try_for_each(output::line)
@@ -40,7 +40,7 @@ pub(super) async fn list(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Res
     .await
 }
 
-pub(super) async fn conflicts(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn conflicts(keys: &KeysArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     pages(keys, "/conflicts", own, |page| {
         let mut table = Table::new(&["KEY", "WRITTEN AT", "DOT", "VALUE"]);
         for key in page {
@@ -59,14 +59,14 @@ pub(super) async fn conflicts(keys: &KeysArgs, own: EnvironmentNodeResult<'_>) -
 async fn pages(
     keys: &KeysArgs,
     path: &'static str,
-    own: EnvironmentNodeResult<'_>,
+    own: NodeLookup<'_>,
     show: impl Fn(&[Value]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let client = NodeClient::new(&keys.nodes, own)?;
     let mut after: Option<String> = None;
     loop {
-        let ask = RawRequest::get(path).query("prefix", &*keys.prefix).query("limit", PAGE);
-        let page: KeysAnswer = client.fetch(&ask.query("after", after.as_deref())).await?;
+        let request = RawRequest::get(path).query("prefix", &*keys.prefix).query("limit", PAGE);
+        let page: KeysAnswer = client.fetch(&request.query("after", after.as_deref())).await?;
         match keys.json {
             true => page.keys.iter().try_for_each(output::line)?,
             false => show(&page.keys)?,

@@ -33,7 +33,7 @@ use clap::{Args, Parser, Subcommand};
 use tokio::runtime;
 
 use failure::CommandError;
-pub use nodes::{EnvironmentNode, EnvironmentNodeResult};
+pub use nodes::{EnvironmentNode, NodeLookup};
 
 const AFTER_HELP: &str = "\
 Without arguments a node is configured by its environment (--help lists the variables).
@@ -85,7 +85,7 @@ pub enum CliCommand {
     /// Prints the write's dot, which is its name on every node.
     #[command(
         after_help = "Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, \
-                      3 no answer (whether it was written is said) or a refusal"
+                      3 no answer (the message says if the write may have been made) or a refusal"
     )]
     Set(set::SetArgs),
     /// Lists keys, one per line
@@ -116,8 +116,8 @@ pub enum CliCommand {
     ///
     /// The node still serves reads and replicates. A restart ends the draining, as --undo does.
     #[command(
-        after_help = "Exit codes: 0 every other configured node has all that this one has (or it takes writes, with \
-                      --undo), 1 not in time: who lacks what is said, 2 wrong command line, 3 no answer or a refusal"
+        after_help = "Exit codes: 0 every other configured node has all its data (or the node accepts writes, with \
+                      --undo), 1 some nodes still lack data, 2 wrong command line, 3 no answer or a refusal"
     )]
     Drain(drain::DrainArgs),
     /// Prints changes as they become visible on a node
@@ -126,7 +126,7 @@ pub enum CliCommand {
     /// change. Ctrl-C ends it.
     #[command(
         after_help = "Exit codes: 0 ended by Ctrl-C or because nobody reads the output, 2 wrong command line, 3 no \
-                      answer at the start, or the node does not have what comes next any more"
+                      answer at the start, or the node no longer has the next changes"
     )]
     Watch(watch::WatchArgs),
     /// Checks that nodes hold the same data, byte for byte
@@ -135,7 +135,7 @@ pub enum CliCommand {
     /// lack writes of each other, it repeats the comparison.
     #[command(
         after_help = "Exit codes: 0 equal, 1 they differ, 2 wrong command line, 3 could not be compared: no answer, or \
-                      never the same ops"
+                      the nodes still have different writes"
     )]
     Verify(verify::VerifyArgs),
     /// Saves the whole state of a node, as of one instant, in a file
@@ -143,8 +143,8 @@ pub enum CliCommand {
     /// The node stays in service. The command checks every byte, and the file gets its name only when it is complete
     /// and on disk.
     #[command(
-        after_help = "Exit codes: 0 written (or whole, with --check), 1 not whole or not a backup, 2 wrong command line or \
-                      FILE is there already, 3 no answer or a refusal, or a file can't be read or written"
+        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged or not a backup, 2 wrong command line or \
+                      FILE exists, 3 no answer or a refusal, or a file can't be read or written"
     )]
     Backup(backup::BackupArgs),
     /// Makes a data directory from a backup
@@ -152,8 +152,8 @@ pub enum CliCommand {
     /// The command checks the whole backup first. A node that starts on the directory begins a new incarnation, and
     /// gets what it lacks from the other nodes.
     #[command(
-        after_help = "Exit codes: 0 restored, 1 not whole or not a backup, 2 wrong command line or the directory is not \
-                      empty, 3 a file can't be read or written. After anything but 0 there is nothing to start a node on"
+        after_help = "Exit codes: 0 restored, 1 damaged or not a backup, 2 wrong command line or the directory is not \
+                      empty, 3 a file can't be read or written. Start a node on the directory only after 0"
     )]
     Restore(backup::RestoreArgs),
     /// Makes a token for a client
@@ -167,7 +167,7 @@ pub enum CliCommand {
     /// Each node reads it from the file that CAUSEWAY_SECRET_FILE names. The command needs no node.
     #[command(
         after_help = "Exit codes: 0 FILE has a secret, 2 wrong command line, 3 a file can't be read, written or used, and \
-                      FILE is as it was"
+                      FILE is unchanged"
     )]
     Secret(secret::SecretArgs),
     /// Prints a script that lets a shell complete commands and options
@@ -179,11 +179,11 @@ pub enum CliCommand {
 }
 
 /// Runs a command and returns its exit code. `own` finds the node that this environment configures.
-pub fn run(command: &CliCommand, own: EnvironmentNodeResult) -> ExitCode {
+pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime
-        .map_err(|error| CommandError::NotDone(format!("can't start the runtime: {error}")))
-        .and_then(|runtime| runtime.block_on(carry_out(command, own)));
+        .map_err(|error| CommandError::Failed(format!("can't start the runtime: {error}")))
+        .and_then(|runtime| runtime.block_on(execute(command, own)));
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -195,7 +195,7 @@ pub fn run(command: &CliCommand, own: EnvironmentNodeResult) -> ExitCode {
     }
 }
 
-async fn carry_out(command: &CliCommand, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CommandError> {
     match command {
         CliCommand::Get(get) => get::run(get, own).await,
         CliCommand::Set(set) => set::run(set, own).await,
@@ -213,7 +213,7 @@ async fn carry_out(command: &CliCommand, own: EnvironmentNodeResult<'_>) -> Resu
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
         // The exit code must not be 2, which Docker reserves in health checks.
-        CliCommand::Healthcheck => healthcheck::healthcheck(&own().map_err(CommandError::No)?).await,
+        CliCommand::Healthcheck => healthcheck::healthcheck(&own().map_err(CommandError::Negative)?).await,
     }
 }
 
@@ -267,21 +267,21 @@ fn long_help<'a>(settings: impl Iterator<Item = (String, Option<&'a str>, &'a st
     }
     help.push_str(
         "  CAUSEWAY_CONFIG
-          A TOML file with the same settings, as node_id, cluster, ...; the environment goes before it
+          A TOML file with the same settings, as node_id, cluster, ...; the environment overrides it
   OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_SERVICE_NAME, OTEL_TRACES_SAMPLER, ...
           Traces, as OpenTelemetry defines them; without an endpoint there are none
 
 Exit codes of a node:
-  0  stopped by SIGTERM or SIGINT, everything under way finished
+  0  stopped by SIGTERM or SIGINT, after finishing all work in progress
   1  could not start, stopped by an error or before everything was finished
   2  the command line or the configuration is wrong
 
 Exit codes of commands:
   0  done
   1  done, and the answer is no: no such key (get), too few acknowledgements in time (set), the nodes differ (verify)
-     or disagree (members), the others lack something (drain), the file is not whole (backup, restore), not ready
+     or disagree (members), the others lack something (drain), the file is damaged (backup, restore), not ready
      (healthcheck)
-  2  the command line is wrong, or the configuration
+  2  the command line or the configuration is wrong
   3  could not be done: no answer, or the node refused",
     );
     help

@@ -21,7 +21,7 @@ pub struct EnvironmentNode {
 }
 
 /// Returns the node that this environment configures, or why its configuration is invalid.
-pub type EnvironmentNodeResult<'a> = &'a dyn Fn() -> Result<EnvironmentNode, String>;
+pub type NodeLookup<'a> = &'a dyn Fn() -> Result<EnvironmentNode, String>;
 
 /// The nodes that a command asks.
 #[derive(Clone, Debug, Args)]
@@ -42,23 +42,23 @@ pub(super) struct NodeAddresses {
 
 impl NodeAddresses {
     /// Returns the addresses of the nodes, and the TLS configuration for connections to them.
-    pub(super) fn resolve(&self, own: EnvironmentNodeResult) -> Result<(Vec<String>, ClientConfig), CommandError> {
+    pub(super) fn resolve(&self, own: NodeLookup) -> Result<(Vec<String>, ClientConfig), CommandError> {
         let named: Vec<&str> = self.nodes.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
         if named.is_empty() {
             let own = own().map_err(CommandError::Usage)?;
-            return Ok((vec![url_of(&own.origin())?], own.calls()?));
+            return Ok((vec![url_of(&own.origin())?], own.tls_config()?));
         }
         let urls = named.into_iter().map(url_of).collect::<Result<Vec<_>, _>>()?;
         let is_secure = urls.iter().any(|url| url.starts_with("https:"));
         let authorities = match self.ca_file.as_ref().filter(|path| is_secure && !path.is_empty()).map(Path::new) {
             Some(path) => Some(TrustedAuthorities::parse(&read_file(path)?).map_err(|why| unusable(path, &why))?),
             None if is_secure => {
-                let why = "nodes at https:// are known by authorities: say which, by --ca-file or CAUSEWAY_TLS_CA_FILE";
+                let why = "https:// needs a certificate authority: set --ca-file or CAUSEWAY_TLS_CA_FILE";
                 return Err(CommandError::Usage(why.to_owned()));
             }
             None => None,
         };
-        Ok((urls, calls(ServerTrust::Authorities(authorities.as_ref()))?))
+        Ok((urls, tls_config(ServerTrust::Authorities(authorities.as_ref()))?))
     }
 }
 
@@ -71,10 +71,10 @@ impl EnvironmentNode {
 
     /// Returns a TLS configuration that trusts only the node's configured certificate. This certificate need not be
     /// valid for the local address.
-    fn calls(&self) -> Result<ClientConfig, CommandError> {
-        let Some(path) = &self.certificate else { return calls(ServerTrust::Authorities(None)) };
+    fn tls_config(&self) -> Result<ClientConfig, CommandError> {
+        let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None)) };
         let certificates = tls::certificates(&read_file(path)?).map_err(|why| unusable(path, &why))?;
-        calls(certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate))
+        tls_config(certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate))
     }
 }
 
@@ -86,9 +86,9 @@ fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
     CommandError::Usage(format!("{} {why}", path.display()))
 }
 
-/// Returns the TLS configuration for connections to servers that `believes` accepts.
-fn calls(believes: ServerTrust<'_>) -> Result<ClientConfig, CommandError> {
-    tls::calls(believes, None).map_err(|error| CommandError::NotDone(format!("can't speak TLS: {error}")))
+/// Returns the TLS configuration for connections to servers that `trust` accepts.
+fn tls_config(trust: ServerTrust<'_>) -> Result<ClientConfig, CommandError> {
+    tls::calls(trust, None).map_err(|error| CommandError::Failed(format!("can't set up TLS: {error}")))
 }
 
 /// Returns the URL of a node, without a slash at its end.
@@ -106,7 +106,9 @@ fn url_of(text: &str) -> Result<String, CommandError> {
     };
     let url = Url::parse(&full).map_err(|error| wrong(&error.to_string()))?;
     match url.scheme() {
-        "http" | "https" if url.query().is_some() || url.fragment().is_some() => Err(wrong("it has more than a path")),
+        "http" | "https" if url.query().is_some() || url.fragment().is_some() => {
+            Err(wrong("the URL has a query or a fragment"))
+        }
         "http" | "https" => Ok(url.as_str().trim_end_matches('/').to_owned()),
         other => Err(wrong(&format!("nodes speak http or https, not {other}"))),
     }
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_node_is_told() {
+    fn an_invalid_address_is_reported() {
         for wrong in ["ftp://node1", "http://", "node1:port", "99999", "http://node1/?a=b", "a b"] {
             let message = urls(&[wrong]).unwrap_err();
             assert!(message.starts_with(&format!("'{wrong}' is not a node: ")), "{message}");

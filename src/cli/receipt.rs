@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD, Cell, GOOD, Table};
 
 /// The arguments of `causeway receipt`.
@@ -40,7 +40,7 @@ struct BlockedReason {
     detail: String,
 }
 
-pub(super) async fn run(receipt: &ReceiptArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(receipt: &ReceiptArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&receipt.nodes, own)?;
     let answer = client.ask(&RawRequest::get("/writes").segment(&receipt.dot)).await?;
     if receipt.json {

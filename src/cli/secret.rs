@@ -25,7 +25,7 @@ pub(super) fn run(secret: &SecretArgs) -> Result<(), CommandError> {
     let SecretArgs { file, from, group } = secret;
     let mode = if *group { 0o640 } else { 0o600 };
     let provided =
-        secrets::provide(file, from.as_deref(), mode).map_err(|bad| CommandError::NotDone(bad.to_string()))?;
+        secrets::provide(file, from.as_deref(), mode).map_err(|bad| CommandError::Failed(bad.to_string()))?;
     let what = match provided {
         SecretOrigin::Made => "a new secret".to_owned(),
         SecretOrigin::Copied(source) => format!("the secrets of {}", source.display()),

@@ -42,27 +42,27 @@ pub(super) fn seconds(text: &str) -> Result<f64, String> {
 
 impl SavedSession {
     /// Adds the context and the time limit for it to a request.
-    pub(super) fn sent_with(&self, mut ask: RawRequest) -> Result<RawRequest, CommandError> {
+    pub(super) fn apply(&self, mut request: RawRequest) -> Result<RawRequest, CommandError> {
         if let Some(context) = self.context()? {
-            ask = ask.header("causal-context", context);
+            request = request.header("causal-context", context);
         }
         if let Some(wait) = self.wait {
-            ask = ask.header("prefer", format!("wait={wait}")).timeout(TIMEOUT + Duration::from_secs_f64(wait));
+            request = request.header("prefer", format!("wait={wait}")).timeout(TIMEOUT + Duration::from_secs_f64(wait));
         }
-        Ok(ask)
+        Ok(request)
     }
 
     /// Returns the context to send, if there is one.
     pub(super) fn context(&self) -> Result<Option<String>, CommandError> {
         let (text, place) = match (&self.context, &self.context_file) {
             (Some(text), _) => (text.clone(), "--context".to_owned()),
-            (None, Some(path)) => (stored(path)?, path.display().to_string()),
+            (None, Some(path)) => (read_or_empty(path)?, path.display().to_string()),
             (None, None) => return Ok(None),
         };
         let text = text.trim();
         if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(CommandError::Usage(format!(
-                "{place}: not a context: it has other characters than a token has"
+                "{place}: not a context: a context has only visible ASCII characters"
             )));
         }
         Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
@@ -71,34 +71,33 @@ impl SavedSession {
     /// Saves the context of a successful answer. Turns a refusal into an error, with a hint if it is about the context.
     pub(super) fn accept(&self, answer: &RawResponse) -> Result<(), CommandError> {
         check_status(answer, answer.problem().and_then(|problem| self.hint(&problem)))?;
-        self.keep(answer)
+        self.save(answer)
     }
 
     fn hint(&self, problem: &Problem) -> Option<String> {
         match &*problem.problem_type {
             "/problems/bad-context" => {
-                self.context_file.as_ref().map(|path| format!("it is from the file {}", path.display()))
+                self.context_file.as_ref().map(|path| format!("the context is from the file {}", path.display()))
             }
             "/problems/context-not-reached" => {
                 let lacking = problem.lacking();
                 let waiting = lacking.iter().any(|lacking| lacking.obtainable);
-                let mut said: Vec<String> = lacking.iter().take(MAX_LACKING).map(describe).collect();
+                let mut parts: Vec<String> = lacking.iter().take(MAX_LACKING).map(describe).collect();
                 let more = lacking.len().saturating_sub(MAX_LACKING);
-                said.extend((more > 0).then(|| format!("{more} more origins")));
-                said.extend(waiting.then(|| "--wait SECONDS gives it longer".to_owned()));
-                Some(said.join("; "))
+                parts.extend((more > 0).then(|| format!("{more} more origins")));
+                parts.extend(waiting.then(|| "--wait SECONDS lets the node wait longer".to_owned()));
+                Some(parts.join("; "))
             }
-            "/problems/too-many-siblings" => Some(
-                "get the key with --context-file FILE, then set it with the same: that replaces what was read"
-                    .to_owned(),
-            ),
+            "/problems/too-many-siblings" => {
+                Some("to replace the siblings, get and then set the key with the same --context-file".to_owned())
+            }
             _ => None,
         }
     }
 
     /// Writes the context of the answer to the context file, if there is one. An answer without a context is an error:
     /// it is not from a node.
-    pub(super) fn keep(&self, answer: &RawResponse) -> Result<(), CommandError> {
+    pub(super) fn save(&self, answer: &RawResponse) -> Result<(), CommandError> {
         let context = answer.header("causal-context");
         let context = context.ok_or_else(|| CommandError::bad_answer(answer, "it has no Causal-Context"))?;
         match &self.context_file {
@@ -108,7 +107,7 @@ impl SavedSession {
     }
 }
 
-fn stored(path: &Path) -> Result<String, CommandError> {
+fn read_or_empty(path: &Path) -> Result<String, CommandError> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         read => read.map_err(CommandError::file(path)),

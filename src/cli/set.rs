@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY, NoAnswer};
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output;
 use super::session::SavedSession;
 
@@ -51,26 +51,26 @@ struct SetAnswer {
     durable_on: Vec<u32>,
 }
 
-pub(super) async fn run(set: &SetArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(set: &SetArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&set.nodes, own)?;
     let values = values(&set.entries, &set.delete, &mut io::stdin().lock())?;
     if set.replaces.as_deref() == Some("seen") && set.session.context()?.is_none() {
         let detail = "--replaces seen needs a context: use --context, or a --context-file that has one";
         return Err(CommandError::Usage(detail.to_owned()));
     }
-    let mut ask = RawRequest::json("PATCH", "/set", &json!({ "values": values }))
+    let mut request = RawRequest::json("PATCH", "/set", &json!({ "values": values }))
         .query("acks", set.acks.as_deref())
         .query("replaces", set.replaces.as_deref());
     if let Some(name) = &set.idempotency_key {
         if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(CommandError::Usage("an idempotency key is of visible ASCII characters".to_owned()));
+            return Err(CommandError::Usage("an idempotency key must consist of visible ASCII characters".to_owned()));
         }
-        ask = ask.header("idempotency-key", name);
+        request = request.header("idempotency-key", name);
     }
-    let answer = match client.send(&set.session.sent_with(ask)?).await {
+    let answer = match client.send(&set.session.apply(request)?).await {
         Err(NoAnswer { tried, sent: true }) => {
-            let unknown = "whether the write was made is unknown; with --idempotency-key it can be sent again";
-            return Err(CommandError::NotDone(format!("no answer from {tried}; {unknown}")));
+            let unknown = "the node may have made the write; a write with --idempotency-key is safe to repeat there";
+            return Err(CommandError::Failed(format!("no answer from {tried}; {unknown}")));
         }
         answer => answer?,
     };
@@ -86,9 +86,9 @@ pub(super) async fn run(set: &SetArgs, own: EnvironmentNodeResult<'_>) -> Result
     if answer.status() == 202 {
         let nodes: Vec<String> = written.durable_on.iter().map(u32::to_string).collect();
         let nodes = nodes.join(", ");
-        return Err(CommandError::No(format!(
-            "written, but not acknowledged in time by as many nodes as you asked for: it is on disk at node {nodes}, and \
-             goes on to the others"
+        return Err(CommandError::Negative(format!(
+            "written, but too few nodes acknowledged it in time: it is on disk at node {nodes}, and \
+             replication continues"
         )));
     }
     Ok(())
@@ -142,7 +142,7 @@ fn read(stdin: &mut impl Read) -> Result<String, CommandError> {
         return Err(CommandError::Usage(format!("standard input has more than {MAX_STDIN_BYTES} bytes")));
     }
     String::from_utf8(bytes)
-        .map_err(|_| CommandError::Usage("standard input is not UTF-8, which values are".to_owned()))
+        .map_err(|_| CommandError::Usage("standard input is not UTF-8; values must be text".to_owned()))
 }
 
 #[cfg(test)]
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_mean_two_things_is_refused() {
+    fn ambiguous_entries_are_refused() {
         for (entries, delete, why) in [
             (&["key"][..], &[][..], "'key' is not KEY=VALUE"),
             (&["a=b", "value", "c=d"], &[], "'value' is not KEY=VALUE"),

@@ -21,10 +21,10 @@ pub struct TokenArgs {
 
 pub(super) fn run(token: &TokenArgs) -> Result<(), CommandError> {
     let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CommandError::NotDone(format!("no random bits: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| CommandError::Failed(format!("no random bits: {error}")))?;
     let issued = auth::issue(random, &token.name, &token.scopes, &token.prefixes);
     let (secret, line) = issued.map_err(|wrong| CommandError::Usage(format!("that {wrong}")))?;
-    output::note("the token, which nothing shows again; and the line for CAUSEWAY_TOKENS_FILE");
+    output::note("the first line is the token, which can't be shown again; add the second to CAUSEWAY_TOKENS_FILE");
     output::line(secret)?;
     output::line(line)
 }

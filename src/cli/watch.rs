@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::client::{EVENTS, NodeClient};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output;
 
 /// The arguments of `causeway watch`.
@@ -25,7 +25,7 @@ pub struct WatchArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(watch: &WatchArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&watch.nodes, own)?;
     let mut cursor = watch.after.clone();
     let ended = tokio::select! {
@@ -33,8 +33,8 @@ pub(super) async fn run(watch: &WatchArgs, own: EnvironmentNodeResult<'_>) -> Re
         // Ctrl-C must not end the process before it has printed the cursor.
         _ = tokio::signal::ctrl_c() => Ok(()),
     };
-    if let (Some(cursor), Ok(()) | Err(CommandError::NotDone(_) | CommandError::NoAnswer(_))) = (cursor, &ended) {
-        output::note(format_args!("--after {cursor} goes on from here, at this node"));
+    if let (Some(cursor), Ok(()) | Err(CommandError::Failed(_) | CommandError::NoAnswer(_))) = (cursor, &ended) {
+        output::note(format_args!("to continue at the same node, use --after {cursor}"));
     }
     ended
 }
@@ -67,16 +67,15 @@ async fn print(
                 return Ok(match reason.get("reason").and_then(Value::as_str) {
                     Some("too-slow") => "the output was read too slowly".to_owned(),
                     Some("stopping") => "the node is stopping".to_owned(),
-                    Some("token-withdrawn") => "the token is not good for it any more".to_owned(),
+                    Some("token-withdrawn") => "the token no longer allows this watch".to_owned(),
                     other => format!("the node ended the watch: {}", other.unwrap_or_default()),
                 });
             }
             "reset" => {
                 // Nothing can continue from the old cursor.
                 *cursor = None;
-                let why = "the node was caught up by another node's whole state, and what changed with it is not told one by \
-                           one: read anew, and watch again";
-                return Err(CommandError::NotDone(why.to_owned()));
+                let why = "the watch missed changes because of a state transfer: read the keys, then watch again";
+                return Err(CommandError::Failed(why.to_owned()));
             }
             _ => {}
         }

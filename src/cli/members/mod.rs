@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::client::NodeClient;
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted};
 use view::MembersAnswer;
 
@@ -21,7 +21,7 @@ pub struct MembersArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(members: &MembersArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&members.nodes, own)?;
     let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
     let disagreements = cluster.disagreements();
@@ -31,6 +31,6 @@ pub(super) async fn run(members: &MembersArgs, own: EnvironmentNodeResult<'_>) -
     }
     match disagreements.len() {
         0 => Ok(()),
-        count => Err(CommandError::No(format!("the nodes disagree: {}", counted(count as u64, "difference")))),
+        count => Err(CommandError::Negative(format!("the nodes disagree: {}", counted(count as u64, "difference")))),
     }
 }

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_nodes_disagree_about_is_told() {
+    fn every_disagreement_is_reported() {
         let cluster =
             cluster(&[node(0, &[1, 2], &[4], &[3, 5]), node(1, &[0, 2, 3], &[], &[]), node(2, &[0, 1, 4], &[], &[])]);
         assert_eq!(
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_say_is_not_taken_to_disagree() {
+    fn a_missing_report_is_no_disagreement() {
         let old = json!({
             "node": 1, "address": "http://node1:7000", "age_ms": 20,
             "facts": {"version": "0.0.9", "links": [{"to": 0, "address": "http://node0:7000"}]},

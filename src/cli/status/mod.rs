@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output;
 use view::StatusAnswer;
 pub(super) use view::age;
@@ -28,7 +28,7 @@ pub struct StatusArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(status: &StatusArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(status: &StatusArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&status.nodes, own)?;
     if status.watch {
         return watch(status, &client).await;

@@ -142,8 +142,8 @@ impl StatusAnswer {
 
     /// Returns the state of a node as the asked node knows it.
     fn node_state(&self, node: &StatusNode) -> Cell {
-        match (&node.facts, self.way_to(node)) {
-            _ if self.has_twin(node) => Cell::styled("two processes", BAD),
+        match (&node.facts, self.link_to(node)) {
+            _ if self.has_duplicate_id(node) => Cell::styled("two processes", BAD),
             (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
             (Some(facts), _) if facts.read_only => Cell::styled("read-only", BAD),
             (Some(facts), _) if facts.draining == Some(true) => Cell::styled("draining", WAITING),
@@ -156,20 +156,20 @@ impl StatusAnswer {
     }
 
     /// Whether any node reports that two running processes have this node's id.
-    fn has_twin(&self, node: &StatusNode) -> bool {
+    fn has_duplicate_id(&self, node: &StatusNode) -> bool {
         let heard = self.nodes.iter().filter(|other| !self.is_old(other)).filter_map(|other| other.facts.as_ref());
         node.node.is_some_and(|id| heard.into_iter().any(|facts| facts.twins.contains(&id)))
     }
 
     /// Returns the link from the asked node to this one.
-    fn way_to(&self, node: &StatusNode) -> Option<&StatusLink> {
+    fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
         let own = self.nodes.iter().find(|own| own.is_self && !node.is_self)?.facts.as_ref()?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))
     }
 
     /// Whether the node's report is out of date, for example because the node can't be reached.
     fn is_old(&self, node: &StatusNode) -> bool {
-        self.way_to(node).is_some_and(|way| way.away_since.is_some()) || node.age_ms.is_none_or(|ms| ms >= OLD_MS)
+        self.link_to(node).is_some_and(|link| link.away_since.is_some()) || node.age_ms.is_none_or(|ms| ms >= OLD_MS)
     }
 
     fn links(&self) -> Table {

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::client::NodeClient;
 use super::failure::CommandError;
-use super::nodes::{EnvironmentNodeResult, NodeAddresses};
+use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
 use compare::{BucketAnswer, Fingerprint, KeyDifference, KeyLocation, Verdict, judge, keys_that_differ};
@@ -58,7 +58,7 @@ struct Difference {
     buckets_left_out: usize,
 }
 
-pub(super) async fn run(verify: &VerifyArgs, own: EnvironmentNodeResult<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(verify: &VerifyArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
     let client = NodeClient::new(&verify.nodes, own)?;
     if client.nodes.len() < 2 {
         let detail = "verify compares nodes: name at least two, with --node URL --node URL or in CAUSEWAY_NODE";
@@ -66,7 +66,7 @@ pub(super) async fn run(verify: &VerifyArgs, own: EnvironmentNodeResult<'_>) -> 
     }
     let mut named = BTreeSet::new();
     if let Some(again) = client.nodes.iter().find(|node| !named.insert(*node)) {
-        return Err(CommandError::Usage(format!("the same node twice: {again}; verify compares different ones")));
+        return Err(CommandError::Usage(format!("the same node twice: {again}; name each node only once")));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(verify.wait);
     let VerifyRound { fingerprints, unanswered, verdict } = compare_until(&client, deadline).await?;
@@ -117,8 +117,8 @@ async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyR
 }
 
 async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
-    let ask = RawRequest::get("/fingerprint").timeout(FINGERPRINT_TIMEOUT);
-    let answers = join_all(client.nodes.iter().map(async |node| client.only(node).fetch(&ask).await)).await;
+    let request = RawRequest::get("/fingerprint").timeout(FINGERPRINT_TIMEOUT);
+    let answers = join_all(client.nodes.iter().map(async |node| client.only(node).fetch(&request).await)).await;
     let (mut fingerprints, mut unanswered): (Vec<(String, Fingerprint)>, Vec<_>) = (Vec::new(), Vec::new());
     for (node, answer) in client.nodes.iter().zip(answers) {
         match answer {
@@ -129,8 +129,8 @@ async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
     let mut seen: BTreeMap<u32, &str> = BTreeMap::new();
     for (url, fingerprint) in &fingerprints {
         if let Some(first) = seen.insert(fingerprint.node, url) {
-            let detail = format!("{first} and {url} are both node {}: name nodes, not ways to one", fingerprint.node);
-            return Err(CommandError::NotDone(detail));
+            let detail = format!("{first} and {url} are both node {}: name each node only once", fingerprint.node);
+            return Err(CommandError::Failed(detail));
         }
     }
     let verdict = judge(fingerprints.iter().map(|(_, fingerprint)| fingerprint));
@@ -173,10 +173,10 @@ async fn both_buckets(
     bucket: usize,
     deadline: Instant,
 ) -> Result<Option<(BucketAnswer, BucketAnswer)>, CommandError> {
-    let ask = RawRequest::get("/fingerprint").query("bucket", &*bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
+    let request = RawRequest::get("/fingerprint").query("bucket", &*bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
     let (one, other) = (client.only(one), client.only(other));
     loop {
-        match tokio::join!(one.fetch::<BucketAnswer>(&ask), other.fetch::<BucketAnswer>(&ask)) {
+        match tokio::join!(one.fetch::<BucketAnswer>(&request), other.fetch::<BucketAnswer>(&request)) {
             (Ok(ours), Ok(theirs)) if ours.vector == theirs.vector => return Ok(Some((ours, theirs))),
             (Err(failure), _) | (_, Err(failure)) if !is_busy(&failure) => return Err(failure),
             _ if Instant::now() >= deadline => return Ok(None),
@@ -191,16 +191,18 @@ fn outcome(
     unanswered: &[(String, CommandError)],
 ) -> Result<(), CommandError> {
     match verdict {
-        Verdict::Differ(_) => Err(CommandError::No("nodes that have the same ops hold different states".to_owned())),
+        Verdict::Differ(_) => {
+            Err(CommandError::Negative("nodes that have the same ops hold different states".to_owned()))
+        }
         _ if !unanswered.is_empty() => {
             let why: Vec<String> = unanswered.iter().map(|(_, failure)| failure.to_string()).collect();
-            Err(CommandError::NotDone(format!("could not be compared: {}", why.join("; "))))
+            Err(CommandError::Failed(format!("could not be compared: {}", why.join("; "))))
         }
         Verdict::Equal => Ok(()),
         Verdict::OtherOps => {
             let ops = |(url, fingerprint): &(String, Fingerprint)| format!("{url} has {} ops", fingerprint.ops());
             let ops: Vec<String> = fingerprints.iter().map(ops).collect();
-            Err(CommandError::NotDone(format!(
+            Err(CommandError::Failed(format!(
                 "could not be compared: the nodes still hold different ops ({}); stop writing, or see with 'causeway \
                  status' whether a link is down",
                 ops.join(", ")
@@ -217,7 +219,7 @@ fn report(
 ) -> String {
     let result = match outcome {
         Ok(()) => "equal",
-        Err(CommandError::No(_)) => "differ",
+        Err(CommandError::Negative(_)) => "differ",
         Err(_) => "not-compared",
     };
     let answered = fingerprints.iter().map(|(url, Fingerprint { node, vector, keys, fingerprint, .. })| {
