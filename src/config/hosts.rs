@@ -15,15 +15,12 @@ pub(super) fn take(
     peer_listen: Option<&PeerListen>,
 ) -> Option<Vec<String>> {
     let mut hosts = values.optional_list("hosts", EXPECTED)?;
-    let wrong: Vec<String> = hosts.iter().filter(|host| !is_name(host)).cloned().collect();
-    for host in &wrong {
-        values.invalid_part::<()>("hosts", host, EXPECTED);
-    }
+    values.check_each("hosts", &hosts, |host| is_name(host).then_some(()).ok_or(EXPECTED))?;
     if let Some(PeerListen::Name { host, .. }) = peer_listen {
         hosts.push(host.clone());
     }
     hosts.extend(own.and_then(|own| peers::host_of(values, own)));
-    wrong.is_empty().then_some(hosts)
+    Some(hosts)
 }
 
 fn is_name(text: &str) -> bool {

@@ -2,11 +2,12 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
-use config::{Config as Merged, ConfigError, Environment, File, FileFormat, Map, Source, Value, ValueKind};
+use config::{Environment, File, FileFormat, Map, Source, Value, ValueKind};
 
-use super::parse::IntegerRange;
+use super::parse;
 use super::problem::{ConfigProblem, ConfigProblems, nearest};
 use crate::text;
 
@@ -200,7 +201,7 @@ pub(super) struct MergedValues {
 }
 
 impl MergedValues {
-    /// Merges the layers.
+    /// Merges the layers. If several layers have a value for a key, the last one wins.
     pub(super) fn collect(input: &ConfigSources) -> Self {
         let mut problems = Vec::new();
         let mut warnings = Vec::new();
@@ -209,15 +210,8 @@ impl MergedValues {
         let file = file.and_then(|(_, path)| file_layer(path, &mut problems)).unwrap_or_default();
         let defaults =
             SETTINGS.iter().filter_map(|setting| Some((setting.key.to_owned(), Value::new(None, setting.default?))));
-        let layers = [
-            Layer(defaults.collect()),
-            file,
-            environment,
-            input.arguments.as_ref().map(argument_layer).unwrap_or_default(),
-        ];
-        let builder = layers.into_iter().fold(Merged::builder(), |builder, layer| builder.add_source(layer));
-        let merged = builder.build().and_then(|merged| merged.collect());
-        let merged = merged.expect("every layer holds a flat map that was read before");
+        let arguments = input.arguments.iter().flat_map(argument_layer);
+        let merged = defaults.chain(file).chain(environment).chain(arguments).collect();
         Self { merged, problems, warnings, has_arguments: input.arguments.is_some() }
     }
 
@@ -253,17 +247,24 @@ impl MergedValues {
         }
     }
 
-    /// Parses a number that must be set. Returns `None` if it noted a problem.
-    pub(super) fn number(&mut self, key: &str, count: IntegerRange) -> Option<u64> {
-        let Some(value) = self.merged.get(key) else {
-            self.problems.push(ConfigProblem::Missing { name: variable(key), expected: count.to_string() });
-            return None;
-        };
-        let written = match &value.kind {
-            ValueKind::String(_) | ValueKind::I64(_) => count.parse(&value.kind.to_string()),
-            _ => None,
-        };
-        if written.is_none() { self.invalid(key, &count.to_string()) } else { written }
+    /// Parses a required number.
+    pub(super) fn number(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
+        let expected = format!("a whole number from {} to {}, without leading zeros", range.start(), range.end());
+        let text = as_text(self.required(key, &expected)?);
+        let number = text.and_then(|text| parse::number(&text)).filter(|number| range.contains(number));
+        number.or_else(|| self.invalid(key, &expected))
+    }
+
+    /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.
+    pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
+        self.number(key, range).unwrap_or(0)
+    }
+
+    fn required(&mut self, key: &str, expected: &str) -> Option<&Value> {
+        if !self.merged.contains_key(key) {
+            self.problems.push(ConfigProblem::Missing { name: variable(key), expected: expected.to_owned() });
+        }
+        self.merged.get(key)
     }
 
     /// Parses a list that may be missing. Returns `None` if it noted a problem.
@@ -274,23 +275,30 @@ impl MergedValues {
     /// Parses a list that must be set: an array in the file, or a text with commas. Ignores blanks around the parts,
     /// and empty parts. Returns `None` if it noted a problem.
     pub(super) fn list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
-        let Some(value) = self.merged.get(key) else {
-            self.problems.push(ConfigProblem::Missing { name: variable(key), expected: expected.to_owned() });
-            return None;
-        };
-        let text = |value: &Value| match &value.kind {
-            ValueKind::String(text) => Some(text.clone()),
-            // Only the file has numbers.
-            ValueKind::I64(number) => Some(number.to_string()),
-            _ => None,
-        };
+        let value = self.required(key, expected)?;
         let parts = match &value.kind {
-            ValueKind::Array(parts) => parts.iter().map(text).collect::<Option<Vec<_>>>(),
-            _ => text(value).map(|text| text.split(',').map(str::to_owned).collect()),
+            ValueKind::Array(parts) => parts.iter().map(as_text).collect::<Option<Vec<_>>>(),
+            _ => as_text(value).map(|text| text.split(',').map(str::to_owned).collect()),
         };
         let Some(parts) = parts else { return self.invalid(key, expected) };
         let parts = parts.into_iter().map(|part| part.trim().to_owned());
         Some(parts.filter(|part| !part.is_empty()).collect())
+    }
+
+    /// Records a problem for each part of a list that `check` rejects. The error of `check` says what it expected.
+    pub(super) fn check_each(
+        &mut self,
+        key: &str,
+        parts: &[String],
+        mut check: impl FnMut(&str) -> Result<(), &'static str>,
+    ) -> Option<()> {
+        let mut outcome = Some(());
+        for part in parts {
+            if let Err(expected) = check(part) {
+                outcome = self.invalid_part(key, part, expected);
+            }
+        }
+        outcome
     }
 
     /// Notes that the value of `key` is wrong.
@@ -300,12 +308,17 @@ impl MergedValues {
     }
 
     /// Notes that a part of the value of `key` is wrong.
-    pub(super) fn invalid_part<T>(&mut self, key: &str, part: &str, expected: &str) -> Option<T> {
+    fn invalid_part<T>(&mut self, key: &str, part: &str, expected: &str) -> Option<T> {
         let origin = self.merged.get(key).and_then(Value::origin);
         let name = origin.map_or_else(|| variable(key), str::to_owned);
         self.problems.push(ConfigProblem::Invalid { name, value: part.to_owned(), expected: expected.to_owned() });
         None
     }
+}
+
+/// Returns the text of a string or an integer, and `None` for the other types of TOML.
+fn as_text(value: &Value) -> Option<String> {
+    matches!(value.kind, ValueKind::String(_) | ValueKind::I64(_)).then(|| value.kind.to_string())
 }
 
 /// Returns a path as messages may show it. If there is no such file, the text may be the secret that belongs in the
@@ -321,37 +334,24 @@ fn variable(key: &str) -> String {
 }
 
 /// One layer: values by key, each with the setting's name as its `origin`.
-#[derive(Clone, Debug, Default)]
-struct Layer(Map<String, Value>);
+type Layer = Map<String, Value>;
 
-impl Source for Layer {
-    fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
-        Box::new(self.clone())
-    }
-
-    fn collect(&self) -> Result<Map<String, Value>, ConfigError> {
-        Ok(self.0.clone())
-    }
-}
-
-impl Layer {
-    /// Keeps the values with known keys, and notes a problem for each other key.
-    fn checked(values: Map<String, Value>, name: impl Fn(&str) -> String, problems: &mut Vec<ConfigProblem>) -> Self {
-        let mut known = Map::new();
-        let mut unknown = Vec::new();
-        for (key, value) in values {
-            if SETTINGS.iter().any(|setting| setting.key == key) {
-                known.insert(key.clone(), Value::new(Some(&name(&key)), value.kind));
-            } else {
-                let nearest = nearest(&key, SETTINGS.iter().map(|setting| setting.key)).map(&name);
-                unknown.push(ConfigProblem::Unknown { name: name(&key), nearest });
-            }
+/// Keeps the values with known keys, and notes a problem for each other key.
+fn known_settings(values: Layer, name: impl Fn(&str) -> String, problems: &mut Vec<ConfigProblem>) -> Layer {
+    let mut known = Map::new();
+    let mut unknown = Vec::new();
+    for (key, value) in values {
+        if SETTINGS.iter().any(|setting| setting.key == key) {
+            known.insert(key.clone(), Value::new(Some(&name(&key)), value.kind));
+        } else {
+            let nearest = nearest(&key, SETTINGS.iter().map(|setting| setting.key)).map(&name);
+            unknown.push(ConfigProblem::Unknown { name: name(&key), nearest });
         }
-        // The map has a random order, and the problems must not.
-        unknown.sort_by_key(ToString::to_string);
-        problems.extend(unknown);
-        Self(known)
     }
+    // The map has a random order, and the problems must not.
+    unknown.sort_by_key(ToString::to_string);
+    problems.extend(unknown);
+    known
 }
 
 /// Returns the layer of the environment. Empty variables count as not set.
@@ -387,7 +387,7 @@ fn environment(
     }
     let source = Environment::with_prefix("CAUSEWAY").ignore_empty(true).source(Some(texts));
     let values = source.collect().expect("every value is a text");
-    Layer::checked(values, variable, problems)
+    known_settings(values, variable, problems)
 }
 
 /// Removes the blanks, the carriage return and the quotes that `docker run --env-file` and other tools leave around a
@@ -426,7 +426,7 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
             .map_err(|error| without_excerpt(&error.to_string()))
     });
     match values {
-        Ok(values) => Some(Layer::checked(values, |key| format!("{key} (in {shown})"), problems)),
+        Ok(values) => Some(known_settings(values, |key| format!("{key} (in {shown})"), problems)),
         Err(problem) => {
             problems.push(ConfigProblem::File { path: shown, problem });
             None
@@ -443,9 +443,9 @@ fn without_excerpt(error: &str) -> String {
 fn argument_layer(arguments: &Arguments) -> Layer {
     let Arguments { id, port, peer_ports } = arguments;
     let argument = |key: &str, name: &str, value: &str| (key.to_owned(), Value::new(Some(&name.to_owned()), value));
-    Layer(Map::from_iter([
+    Layer::from([
         argument("node_id", "ID", id),
         argument("listen", "PORT", port),
         argument("peers", "PEER_PORTS", peer_ports),
-    ]))
+    ])
 }

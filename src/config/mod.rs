@@ -33,7 +33,6 @@ use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::TlsFiles;
 use crate::security::tls::TlsMaterial;
 use layers::MergedValues;
-use parse::IntegerRange;
 
 /// The configuration of a node.
 #[derive(Clone, Debug)]
@@ -163,73 +162,60 @@ const LONGEST_KEY_BYTES: u64 = 65_534;
 /// Reads and checks the whole configuration, including the file that `CAUSEWAY_CONFIG` names.
 pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
     let mut values = MergedValues::collect(input);
-    let node = values.number("node_id", IntegerRange::new(0, u32::MAX.into())).map(|id| NodeId(id as u32));
+    let config = take_config(&mut values, input.terminal);
+    values.finish(config)
+}
+
+fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
+    let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::cluster);
-    let listen = take_listen(&mut values);
-    let peer_listen = take_peer_listen(&mut values);
+    let listen = take_listen(values);
+    let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
         Some(PeerListen::Name { port, .. }) => Some(*port),
         Some(PeerListen::WithClients) => listen.map(|address| address.port()),
         None => None,
     };
-    let mut warnings = std::mem::take(&mut values.warnings);
-    let tls = tls::take(&mut values);
-    let protection = protection::take(&mut values);
+    let tls = tls::take(values);
+    let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
-        protection.check(&mut values, listen, peer_listen.as_ref(), tls, &mut warnings);
+        protection.check(values, listen, peer_listen.as_ref(), tls);
     }
-    let peers = peers::take(&mut values, node, own_port, tls.as_ref(), &mut warnings);
-    let removed = peers::take_removed(&mut values, node, peers.as_deref());
-    let hosts = hosts::take(&mut values, node, peer_listen.as_ref());
+    let peers = peers::take(values, node, own_port, tls.as_ref());
+    let removed = peers::take_removed(values, node, peers.as_deref());
+    let hosts = hosts::take(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
-    let log = values.text("log", |filter| Ok(filter.to_owned()));
-    let log_format = values.optional_text("log_format", parse::log_format);
-    let traces_url = values.optional_text("traces_url", parse::traces_url);
-    let limits = take_limits(&mut values);
-    let replication = take_replication(&mut values);
-    let waiting = take_waiting(&mut values);
-    let shows_newest = values.text("resolve", parse::resolve);
-    let keep_alive_ms = values.number("keep_alive_ms", IntegerRange::new(1_000, 3_600_000));
-    let max_connections = values.number("max_connections", IntegerRange::new(16, 1_000_000));
-    let max_bodies_bytes = values.number("max_bodies_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let max_answers_bytes = values.number("max_answers_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let min_free_bytes = values.number("min_free_bytes", IntegerRange::new(0, 1 << 44));
-    let max_log_bytes = values.number("log_max_bytes", IntegerRange::new(4 << 20, 1 << 44));
-    let cache_bytes = values.number("cache_bytes", IntegerRange::new(1 << 20, 1 << 40));
-
-    let config = (|| {
-        let (node, protection) = (node?, protection?);
-        Some(Config {
-            node,
-            cluster: cluster?,
-            peers: peers?,
-            removed: removed?,
-            listen: listen?,
-            peer_listen: peer_listen?,
-            data_dir: data_dir?.unwrap_or_else(|| PathBuf::from("causeway-data").join(node.to_string())),
-            log: log?,
-            log_format: log_format?.unwrap_or(if input.terminal { LogFormat::Pretty } else { LogFormat::Json }),
-            traces_url: traces_url?,
-            limits: limits?,
-            replication: replication?,
-            waiting: waiting?,
-            shows_newest: shows_newest?,
-            keep_alive_ms: keep_alive_ms?,
-            max_connections: max_connections? as usize,
-            max_bodies_bytes: max_bodies_bytes? as usize,
-            max_answers_bytes: max_answers_bytes? as usize,
-            min_free_bytes: min_free_bytes?,
-            max_log_bytes: max_log_bytes?,
-            cache_bytes: cache_bytes?,
-            secrets: protection.secrets,
-            tokens: protection.tokens,
-            tls: tls?,
-            hosts: hosts?,
-            warnings,
-        })
-    })();
-    values.finish(config)
+    let default_format = if terminal { LogFormat::Pretty } else { LogFormat::Json };
+    Some(Config {
+        log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
+        log_format: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(default_format),
+        traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
+        limits: take_limits(values),
+        replication: take_replication(values),
+        waiting: take_waiting(values),
+        shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
+        keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
+        max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
+        max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
+        max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
+        min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
+        max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
+        cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),
+        warnings: std::mem::take(&mut values.warnings),
+        // Read every setting before the first `?`, so that the user sees all problems at once.
+        node: node?,
+        cluster: cluster?,
+        peers: peers?,
+        removed: removed?,
+        listen: listen?,
+        peer_listen: peer_listen?,
+        data_dir: data_dir?.unwrap_or(PathBuf::from("causeway-data").join(node?.to_string())),
+        secrets: protection.as_ref()?.secrets.clone(),
+        tokens: protection?.tokens,
+        tls: tls?,
+        hosts: hosts?,
+    })
 }
 
 /// Returns only the address at which this node serves clients, and the file with the certificate that it shows there. A
@@ -258,39 +244,30 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
     }
 }
 
-fn take_limits(values: &mut MergedValues) -> Option<Limits> {
-    let key_bytes = values.number("max_key_bytes", IntegerRange::new(1, LONGEST_KEY_BYTES));
-    let value_bytes = values.number("max_value_bytes", IntegerRange::new(1, 32 << 20));
-    let request_bytes = values.number("max_request_bytes", IntegerRange::new(1 << 10, 32 << 20));
-    let entries = values.number("max_entries", IntegerRange::new(1, 1_000_000));
-    let siblings = values.number("max_siblings", IntegerRange::new(1, 10_000));
-    Some(Limits {
-        key_bytes: key_bytes? as usize,
-        value_bytes: value_bytes? as usize,
-        request_bytes: request_bytes? as usize,
-        entries: entries? as usize,
-        siblings: siblings? as usize,
-    })
+fn take_limits(values: &mut MergedValues) -> Limits {
+    Limits {
+        key_bytes: values.limit("max_key_bytes", 1..=LONGEST_KEY_BYTES) as usize,
+        value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
+        request_bytes: values.limit("max_request_bytes", 1 << 10..=32 << 20) as usize,
+        entries: values.limit("max_entries", 1..=1_000_000) as usize,
+        siblings: values.limit("max_siblings", 1..=10_000) as usize,
+    }
 }
 
-fn take_waiting(values: &mut MergedValues) -> Option<AdmissionBounds> {
-    let requests = values.number("max_waiting", IntegerRange::new(1, 1_000_000));
-    let bytes = values.number("max_waiting_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let ms = values.number("max_waiting_ms", IntegerRange::new(1, 600_000));
-    Some(AdmissionBounds { requests: requests? as usize, bytes: bytes? as usize, ms: ms? })
+fn take_waiting(values: &mut MergedValues) -> AdmissionBounds {
+    AdmissionBounds {
+        requests: values.limit("max_waiting", 1..=1_000_000) as usize,
+        bytes: values.limit("max_waiting_bytes", 1 << 20..=1 << 36) as usize,
+        ms: values.limit("max_waiting_ms", 1..=600_000),
+    }
 }
 
-fn take_replication(values: &mut MergedValues) -> Option<Replication> {
-    let forward_after_ms = values.number("forward_after_ms", IntegerRange::new(1, 600_000));
-    let digest_interval_ms = values.number("digest_interval_ms", IntegerRange::new(10, 600_000));
-    let delivery_buffer_ops = values.number("max_delivery_buffer_ops", IntegerRange::new(1, 100_000_000));
-    let delivery_buffer_bytes = values.number("max_delivery_buffer_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let state_bytes_per_second = values.number("state_max_bytes_per_second", IntegerRange::new(0, 1 << 40));
-    Some(Replication {
-        forward_after_ms: forward_after_ms?,
-        digest_interval_ms: digest_interval_ms?,
-        delivery_buffer_ops: delivery_buffer_ops? as usize,
-        delivery_buffer_bytes: delivery_buffer_bytes? as usize,
-        state_bytes_per_second: state_bytes_per_second?,
-    })
+fn take_replication(values: &mut MergedValues) -> Replication {
+    Replication {
+        forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
+        digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
+        delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
+        delivery_buffer_bytes: values.limit("max_delivery_buffer_bytes", 1 << 20..=1 << 36) as usize,
+        state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
+    }
 }

@@ -1,8 +1,8 @@
 //! Parsers for the values of settings. The error of each parser says what it expected.
 
-use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use ipnet::IpNet;
 
@@ -12,29 +12,9 @@ use crate::observability::telemetry::LogFormat;
 /// The longest cluster name.
 const MAX_CLUSTER_BYTES: usize = 64;
 
-/// A range of whole numbers that includes both ends.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct IntegerRange {
-    least: u64,
-    most: u64,
-}
-
-impl IntegerRange {
-    pub(super) const fn new(least: u64, most: u64) -> Self {
-        Self { least, most }
-    }
-
-    /// Parses digits without leading zeros: a user who writes `007` may mean something else than 7.
-    pub(super) fn parse(self, text: &str) -> Option<u64> {
-        let canonical = |number: &u64| number.to_string() == text;
-        text.parse().ok().filter(canonical).filter(|number| (self.least..=self.most).contains(number))
-    }
-}
-
-impl fmt::Display for IntegerRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a whole number from {} to {}, without leading zeros", self.least, self.most)
-    }
+/// Parses digits without leading zeros: a user who writes `007` may not mean 7.
+pub(super) fn number<T: FromStr + ToString>(text: &str) -> Option<T> {
+    text.parse().ok().filter(|number: &T| number.to_string() == text)
 }
 
 type ParseResult<T> = Result<T, String>;
@@ -78,7 +58,7 @@ pub(super) fn peer_listen(text: &str) -> ParseResult<PeerListen> {
 
 /// Parses a port that clients can connect to, so not 0.
 pub(super) fn port_number(text: &str) -> Option<u16> {
-    IntegerRange::new(1, u16::MAX.into()).parse(text).map(|port| port as u16)
+    number(text).filter(|port| *port != 0)
 }
 
 pub(super) fn subnet(text: &str) -> ParseResult<IpNet> {

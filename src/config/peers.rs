@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::http::Uri;
 
 use super::layers::MergedValues;
-use super::parse::{IntegerRange, port_number};
+use super::parse::{number, port_number};
 use super::tls::TlsSettings;
 use crate::causality::NodeId;
 
@@ -31,13 +31,10 @@ pub(super) fn take(
     own: Option<NodeId>,
     own_port: Option<u16>,
     tls: Option<&TlsSettings>,
-    warnings: &mut Vec<String>,
 ) -> Option<Vec<PeerAddress>> {
     // `PEER_PORTS` has no schemes. If this node uses TLS, the other nodes on this machine are expected to use it, too.
     let scheme = if tls.is_some_and(|(files, _)| files.identity.is_some()) { "https" } else { "http" };
-    let taken =
-        if values.has_arguments { take_ports(values, own_port, scheme, warnings) } else { take_urls(values, own) };
-    let peers = taken?;
+    let peers = if values.has_arguments { take_ports(values, own_port, scheme)? } else { take_urls(values, own)? };
     if tls.is_some_and(|(files, _)| files.authorities.is_none())
         && peers.iter().any(|peer| peer.url.starts_with("https:"))
     {
@@ -52,26 +49,18 @@ pub(super) fn take(
 
 fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerAddress>> {
     let mut members: Vec<PeerAddress> = Vec::new();
-    let mut sound = true;
-    for part in values.list("peers", EXPECTED_LIST)? {
-        let expected = match parse_member(&part) {
-            None => "ID=http://HOST:PORT, or https://",
-            Some(member) if members.iter().any(|other| other.id == member.id) => "each id once",
-            Some(member) if members.iter().any(|other| address(&other.url) == address(&member.url)) => {
-                "each address once"
-            }
-            Some(member) => {
-                members.push(member);
-                continue;
-            }
-        };
-        sound = false;
-        values.invalid_part::<()>("peers", &part, expected);
-    }
-    // The rejected entry may be this node's own. Then the check below would report a second, wrong problem.
-    if !sound {
-        return None;
-    }
+    let parts = values.list("peers", EXPECTED_LIST)?;
+    values.check_each("peers", &parts, |part| {
+        let member = parse_member(part).ok_or("ID=http://HOST:PORT, or https://")?;
+        if members.iter().any(|other| other.id == member.id) {
+            return Err("each id once");
+        }
+        if members.iter().any(|other| address(&other.url) == address(&member.url)) {
+            return Err("each address once");
+        }
+        members.push(member);
+        Ok(())
+    })?;
     let others = members.iter().filter(|member| member.id != own).cloned().collect::<Vec<_>>();
     match own {
         Some(own) if others.len() == members.len() => {
@@ -99,33 +88,23 @@ pub(super) fn take_removed(
     peers: Option<&[PeerAddress]>,
 ) -> Option<BTreeSet<NodeId>> {
     let mut removed = BTreeSet::new();
-    let mut sound = true;
-    for part in values.optional_list("removed", "ids of nodes, such as 3,4")? {
-        let id = parse_id(&part);
-        let is_listed = |id| peers.is_some_and(|peers| peers.iter().any(|peer| peer.id == Some(id)));
-        let expected = match id {
-            None => "ids of nodes, such as 3,4",
-            Some(id) if own == Some(id) => "ids of other nodes: this is this node's own",
-            Some(id) if is_listed(id) => "ids that CAUSEWAY_PEERS does not have",
-            Some(id) if removed.insert(id) => continue,
-            Some(_) => "each id once",
-        };
-        sound = false;
-        values.invalid_part::<()>("removed", &part, expected);
-    }
+    let is_listed = |id| peers.is_some_and(|peers| peers.iter().any(|peer| peer.id == Some(id)));
+    let parts = values.optional_list("removed", "ids of nodes, such as 3,4")?;
+    let checked = values.check_each("removed", &parts, |part| match number(part).map(NodeId) {
+        None => Err("ids of nodes, such as 3,4"),
+        Some(id) if own == Some(id) => Err("ids of other nodes: this is this node's own"),
+        Some(id) if is_listed(id) => Err("ids that CAUSEWAY_PEERS does not have"),
+        Some(id) => removed.insert(id).then_some(()).ok_or("each id once"),
+    });
     if removed.len() > MAX_REMOVED {
         return values.invalid("removed", &format!("at most {MAX_REMOVED} ids"));
     }
-    sound.then_some(removed)
-}
-
-fn parse_id(text: &str) -> Option<NodeId> {
-    Some(NodeId(IntegerRange::new(0, u32::MAX.into()).parse(text)? as u32))
+    checked.map(|()| removed)
 }
 
 fn parse_member(text: &str) -> Option<PeerAddress> {
     let (id, url) = text.split_once('=')?;
-    let id = parse_id(id)?;
+    let id = NodeId(number(id)?);
     let uri: Uri = url.parse().ok()?;
     let scheme = uri.scheme_str().filter(|scheme| ["http", "https"].contains(scheme))?;
     let plain = uri.path() == "/" && uri.query().is_none();
@@ -140,26 +119,18 @@ fn address(url: &str) -> Option<&str> {
 }
 
 /// Returns the nodes at `PEER_PORTS` on this machine, without this node itself.
-fn take_ports(
-    values: &mut MergedValues,
-    own_port: Option<u16>,
-    scheme: &str,
-    warnings: &mut Vec<String>,
-) -> Option<Vec<PeerAddress>> {
+fn take_ports(values: &mut MergedValues, own_port: Option<u16>, scheme: &str) -> Option<Vec<PeerAddress>> {
     let mut ports = BTreeSet::new();
-    let mut sound = true;
-    for part in values.list("peers", "ports, such as 8000,8001")? {
-        let expected = match port_number(&part) {
-            None => "ports from 1 to 65535, such as 8000,8001",
-            Some(port) if ports.insert(port) => continue,
-            Some(_) => "each port once",
-        };
-        sound = false;
-        values.invalid_part::<()>("peers", &part, expected);
-    }
-    let own_port = own_port.filter(|_| sound)?;
+    let parts = values.list("peers", "ports, such as 8000,8001")?;
+    values.check_each("peers", &parts, |part| {
+        let port = port_number(part).ok_or("ports from 1 to 65535, such as 8000,8001")?;
+        ports.insert(port).then_some(()).ok_or("each port once")
+    })?;
+    let own_port = own_port?;
     if !ports.remove(&own_port) {
-        warnings.push(format!("PEER_PORTS lacks this node's own port {own_port}; it is taken as if it were there"));
+        values
+            .warnings
+            .push(format!("PEER_PORTS lacks this node's own port {own_port}; it is taken as if it were there"));
     }
     Some(ports.into_iter().map(|port| PeerAddress { id: None, url: format!("{scheme}://127.0.0.1:{port}") }).collect())
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::layers::MergedValues;
-use super::parse::{self, IntegerRange};
+use super::parse;
 use super::tls::TlsSettings;
 use super::{PeerListen, tls};
 use crate::security::auth::{Secrets, Tokens};
@@ -28,7 +28,7 @@ const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH a line, such
 /// Reads both files. Returns `None` if it noted a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     // All settings are read before the first `?`, so that every problem is reported.
-    let insecure = values.number("insecure", IntegerRange::new(0, 1));
+    let insecure = values.number("insecure", 0..=1);
     let secrets = read(values, "secret_file", SECRETS, secrets::read);
     let tokens = read(values, "tokens_file", TOKENS, secrets::read_tokens);
     Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? == 1 })
@@ -57,7 +57,6 @@ impl Protection {
         listen: Option<SocketAddr>,
         peers: Option<&PeerListen>,
         tls: &TlsSettings,
-        warnings: &mut Vec<String>,
     ) {
         // Peers have no tokens, so tokens protect a listener only if it serves no peers.
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
@@ -69,7 +68,7 @@ impl Protection {
             let Some(address) = address else { continue };
             if self.insecure {
                 let warning = "whoever can connect there can read and write everything, and can be taken for a peer";
-                warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
+                values.warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
             } else {
                 values.invalid::<()>(key, WAYS_OUT);
             }
