@@ -1,42 +1,41 @@
-//! Metrics that are read when Prometheus asks: the state of a node, its peers and its disk.
+//! Metrics of a node, its peers and its disk that are read at each scrape. To add one, add a line to its group below.
 //!
-//! Promises: costs as much as `GET /status`. Values that can't be read are left out; requests for them say why.
+//! A scrape costs about as much as `GET /status`. If the node can't read a value, the scrape omits that metric.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType};
-
-use super::{MetricsOptions, UNIQUE, seconds_since};
+use super::scrape::Scrape;
+use super::{MetricsOptions, seconds_since};
 use crate::causality::WallMs;
 use crate::node::{NodeHandle, NodeStatus, TransferProgress, TransferTotals, wall_now};
 use crate::replica::{LinkView, OpRange, View};
 use crate::storage::Damage;
 
 pub(super) struct NodeCollector {
-    handle: NodeHandle,
-    options: MetricsOptions,
-    /// The newest clock reading of any op here.
-    newest_reading: Arc<AtomicU64>,
-    started: WallMs,
-    descriptions: Vec<Desc>,
+    pub(super) handle: NodeHandle,
+    pub(super) options: MetricsOptions,
+    /// The timestamp of the newest op, in milliseconds.
+    pub(super) newest_reading: Arc<AtomicU64>,
+    pub(super) started: WallMs,
 }
 
 impl NodeCollector {
-    pub(super) fn new(
-        handle: NodeHandle,
-        options: MetricsOptions,
-        newest_reading: Arc<AtomicU64>,
-        started: WallMs,
-    ) -> Self {
-        let mut scraped = Self { handle, options, newest_reading, started, descriptions: Vec::new() };
-        scraped.descriptions = scraped.collect().iter().map(describe).collect();
-        scraped
+    pub(super) fn collect(&self, scrape: &mut Scrape) {
+        let status = self.handle.status();
+        self.add_node(&status.view, scrape);
+        self.add_storage(&status.view, scrape);
+        self.add_queues(&status, scrape);
+        add_counters(&status, scrape);
+        add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
+        for ((link, peer), sending) in status.view.links.iter().zip(&self.options.peers).zip(&status.sending) {
+            let labels = [("peer", &*peer.label())];
+            self.add_peer(&status.view, link, &labels, scrape);
+            add_transfer("causeway_state_transfer_sending", *sending, &labels, scrape);
+        }
     }
 
-    fn of_node(&self, view: &View, families: &mut MetricFamilies) {
+    fn add_node(&self, view: &View, scrape: &mut Scrape) {
         let members = self.handle.members();
         let build = [
             ("version", env!("CARGO_PKG_VERSION")),
@@ -44,330 +43,96 @@ impl NodeCollector {
             ("node", &members.own.to_string()),
             ("cluster", &members.cluster),
         ];
-        families.labelled(
-            "causeway_build_info",
-            "Always 1; which version runs as which node of which cluster.",
-            &build,
-            1.0,
-        );
-        families.gauge(
-            "process_start_time_seconds",
-            "When this process started, in seconds since the Unix epoch.",
-            self.started.0 as f64 / 1e3,
-        );
-        families.gauge("causeway_keys", "Keys that have a value.", view.totals.keys as f64);
-        families.gauge("causeway_siblings", "Values of all keys together.", view.totals.siblings as f64);
-        families.gauge("causeway_conflicts", "Keys that have more than one value.", view.totals.conflicts as f64);
-        families.gauge(
-            "causeway_incarnations",
-            "The most incarnations that a node has had: its starts that were followed by a write.",
-            view.incarnations().into_values().max().unwrap_or(0) as f64,
-        );
-        families.gauge(
-            "causeway_read_only",
-            "1 after a failed commit: no writes are taken until a restart.",
-            f64::from(view.read_only),
-        );
-        let own = view.duplicate_ids.contains_key(&members.own);
-        let twins = "Node ids that two living processes have, as far as this node knows: its own, and of others.";
-        families.labelled("causeway_twins", twins, &[("of", "self")], f64::from(own));
-        let of_others = view.duplicate_ids.len() - usize::from(own);
-        families.labelled("causeway_twins", twins, &[("of", "others")], of_others as f64);
-        families.gauge(
-            "causeway_clock_ahead_seconds",
-            "How far the newest clock reading of any op is ahead of this node's clock.",
-            self.newest_reading.load(Ordering::Relaxed).saturating_sub(wall_now().0) as f64 / 1e3,
-        );
+        scrape.gauge("causeway_build_info", "Always 1; the labels name the version and the node.", &build, 1.0);
+        let own = usize::from(view.duplicate_ids.contains_key(&members.own));
+        for (of, ids) in [("self", own), ("others", view.duplicate_ids.len() - own)] {
+            scrape.gauge("causeway_twins", "Duplicate node ids that this node knows of.", &[("of", of)], ids as f64);
+        }
+        let incarnations = view.incarnations().into_values().max().unwrap_or(0) as f64;
+        let ahead = seconds_since(wall_now(), WallMs(self.newest_reading.load(Ordering::Relaxed)));
+        let unknown = view.unknown_members.len() as f64;
+        let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
+        gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);
+        gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
+        gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
+        gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
+        gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }
 
-    fn of_storage(&self, families: &mut MetricFamilies) {
+    fn add_storage(&self, view: &View, scrape: &mut Scrape) {
         let Damage { keys, log, found } = self.handle.damage();
-        let damage = "1 while records of that part of the data are known to be damaged.";
-        families.labelled("causeway_damage", damage, &[("part", "keys")], f64::from(keys));
-        families.labelled("causeway_damage", damage, &[("part", "log")], f64::from(log));
-        let read = "How often a stored record was read that is damaged, the same or another.";
-        families.counter("causeway_damaged_records_total", read, &[], found);
+        for (part, damaged) in [("keys", keys), ("log", log)] {
+            scrape.gauge("causeway_damage", "1 while this part has known damage.", &[("part", part)], damaged.into());
+        }
+        scrape.counter("causeway_damaged_records_total", "Reads that found a damaged record.", &[], found);
+        let mut gauge = |name, help, value: u64| scrape.gauge(name, help, &[], value as f64);
+        gauge("causeway_keys", "Keys that have a value.", view.totals.keys);
+        gauge("causeway_siblings", "Values of all keys together.", view.totals.siblings);
+        gauge("causeway_conflicts", "Keys that have more than one value.", view.totals.conflicts);
         if let Ok(log) = self.handle.log_size() {
-            families.gauge("causeway_log_ops", "Ops in the op log.", log.ops as f64);
-            families.gauge("causeway_log_bytes", "Encoded bytes of the ops in the op log.", log.bytes as f64);
+            gauge("causeway_log_ops", "Ops in the op log.", log.ops);
+            gauge("causeway_log_bytes", "Encoded size of the ops in the op log.", log.bytes);
         }
         if let Ok(bytes) = self.handle.disk_bytes() {
-            families.gauge("causeway_disk_bytes", "What the node's data takes on disk.", bytes as f64);
+            gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
         if let Ok(space) = self.handle.disk_space() {
-            families.gauge(
-                "causeway_disk_size_bytes",
-                "Size of the file system that the data is on.",
-                space.size as f64,
-            );
-            families.gauge(
-                "causeway_disk_free_bytes",
-                "What is free, for this process, of the file system that the data is on.",
-                space.free as f64,
-            );
+            gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
+            gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
         }
     }
 
-    fn of_queues(&self, view: &View, families: &mut MetricFamilies) {
+    fn add_queues(&self, status: &NodeStatus, scrape: &mut Scrape) {
         let MetricsOptions { admission, max_delivery_buffer_ops, max_delivery_buffer_bytes, .. } = self.options;
-        let status = self.handle.status();
-        families.gauge(
-            "causeway_waiting_requests",
-            "Writes and pushes that wait for the disk.",
-            status.waiting_requests as f64,
-        );
-        families.gauge(
-            "causeway_waiting_bytes",
-            "Bytes of the keys and values of writes and pushes that wait for the disk.",
-            status.waiting_bytes as f64,
-        );
-        families.gauge(
-            "causeway_max_waiting_requests",
-            "How many writes may wait for the disk, and how many pushes.",
-            admission.requests as f64,
-        );
-        families.gauge(
-            "causeway_may_wait_requests",
-            "How many writes may wait for the disk at its present pace.",
-            status.may_wait as f64,
-        );
-        families.gauge(
-            "causeway_max_waiting_bytes",
-            "How many bytes of keys and values may wait for the disk.",
-            admission.bytes as f64,
-        );
-        families.counter(
-            "causeway_overload_refusals_total",
-            "Requests refused because too much was going on at once, by what there was too much of.",
-            &[("limit", "waiting")],
-            status.refused_requests,
-        );
-        families.gauge(
-            "causeway_delivery_buffer_ops",
-            "Ops received that wait for ops they depend on.",
-            view.waiting_ops as f64,
-        );
-        families.gauge(
-            "causeway_delivery_buffer_bytes",
-            "Bytes of the keys and values of ops that wait for ops they depend on.",
-            view.waiting_bytes as f64,
-        );
-        families.gauge(
-            "causeway_max_delivery_buffer_ops",
-            "How many ops the delivery buffer may have.",
-            max_delivery_buffer_ops as f64,
-        );
-        families.gauge(
-            "causeway_max_delivery_buffer_bytes",
-            "How many bytes the delivery buffer may have.",
-            max_delivery_buffer_bytes as f64,
-        );
+        let mut gauge = |name, help, value: usize| scrape.gauge(name, help, &[], value as f64);
+        gauge("causeway_waiting_requests", "Writes and pushes that wait for the disk.", status.waiting_requests);
+        gauge("causeway_waiting_bytes", "Size of the keys and values that wait for the disk.", status.waiting_bytes);
+        gauge("causeway_max_waiting_requests", "Limit for waiting writes, and for waiting pushes.", admission.requests);
+        gauge("causeway_may_wait_requests", "Current limit for writes that wait for the disk.", status.may_wait);
+        gauge("causeway_max_waiting_bytes", "Size limit for keys and values that wait for the disk.", admission.bytes);
+        gauge("causeway_delivery_buffer_ops", "Received ops that wait for dependencies.", status.view.waiting_ops);
+        gauge("causeway_delivery_buffer_bytes", "Size of ops that wait for dependencies.", status.view.waiting_bytes);
+        gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", max_delivery_buffer_ops);
+        gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", max_delivery_buffer_bytes);
+        // `http` registers this metric for other limits. The registry demands the same help text in both places.
+        let help = "Requests refused because too much was going on at once, by what there was too much of.";
+        scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
     }
 
-    fn of_received(view: &View, families: &mut MetricFamilies) {
-        let received = "Ops received from peers, redundant ones included.";
-        families.counter("causeway_received_ops_total", received, &[], view.received_ops);
-        let redundant = "Ops received that this node had before.";
-        families.counter("causeway_redundant_ops_total", redundant, &[], view.redundant_ops);
-        families.gauge(
-            "causeway_unknown_members",
-            "Nodes of this cluster that pushed to this node in this run and are not in its list.",
-            view.unknown_members.len() as f64,
-        );
-        let pushes = "Pushes that brought ops.";
-        families.counter("causeway_received_pushes_total", pushes, &[], view.received_pushes);
-    }
-
-    fn of_state_transfers(status: &NodeStatus, families: &mut MetricFamilies) {
-        let TransferTotals { sent_keys, sent_bytes, received_keys, received_bytes } = status.moved;
-        families.counter(
-            "causeway_state_transfer_sent_keys_total",
-            "Keys of this node's state that peers took which lack ops that the log does not have any more.",
-            &[],
-            sent_keys,
-        );
-        families.counter(
-            "causeway_state_transfer_sent_bytes_total",
-            "Bytes of the chunks with these keys.",
-            &[],
-            sent_bytes,
-        );
-        families.counter(
-            "causeway_state_transfer_received_keys_total",
-            "Keys of peers' states that this node took.",
-            &[],
-            received_keys,
-        );
-        families.counter(
-            "causeway_state_transfer_received_bytes_total",
-            "Bytes of the chunks with those keys.",
-            &[],
-            received_bytes,
-        );
-        families.counter(
-            "causeway_state_transfer_adoptions_total",
-            "How often a peer's state was merged into this node's.",
-            &[],
-            status.view.installations,
-        );
-        families.gauge(
-            "causeway_state_transfer_receiving",
-            "1 while a peer's state is on its way to this node.",
-            f64::from(status.incoming.is_some()),
-        );
-        families.gauge(
-            "causeway_state_transfer_receiving_keys_left",
-            "About how many of its keys are still to come.",
-            status.incoming.map_or(0, keys_left) as f64,
-        );
-    }
-
-    fn of_sending(sending: Option<TransferProgress>, label: &str, families: &mut MetricFamilies) {
-        let peer = [("peer", label)];
-        families.labelled(
-            "causeway_state_transfer_sending",
-            "1 while this node's state is on its way to the peer.",
-            &peer,
-            f64::from(sending.is_some()),
-        );
-        families.labelled(
-            "causeway_state_transfer_sending_keys_left",
-            "About how many of its keys are still to be sent to the peer.",
-            &peer,
-            sending.map_or(0, keys_left) as f64,
-        );
-    }
-
-    fn of_peer(&self, view: &View, link: &LinkView, label: &str, families: &mut MetricFamilies) {
-        let peer = [("peer", label)];
-        let lacks = view.lacks(link);
-        let now = wall_now();
-        families.labelled(
-            "causeway_peer_away",
-            "1 while the peer does not answer.",
-            &peer,
-            f64::from(link.away_since.is_some()),
-        );
-        families.labelled(
-            "causeway_peer_since_heard_seconds",
-            "Time since the peer was heard; since the start, if it never was.",
-            &peer,
-            seconds_since(link.heard.unwrap_or(self.started), now),
-        );
-        families.labelled(
-            "causeway_peer_to_ship_ops",
-            "Ops of this node's log that the peer lacks.",
-            &peer,
-            lacks.iter().map(OpRange::count).sum::<u64>() as f64,
-        );
+    fn add_peer(&self, view: &View, link: &LinkView, labels: &[(&str, &str)], scrape: &mut Scrape) {
+        let (lacks, now) = (view.lacks(link), wall_now());
+        let ops: u64 = lacks.iter().map(OpRange::count).sum();
+        let silence = seconds_since(link.heard.unwrap_or(self.started), now);
+        let mut gauge = |name, help, value| scrape.gauge(name, help, labels, value);
+        gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
+        gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
+        gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
         if let Ok(bytes) = self.handle.op_bytes(&lacks) {
-            families.labelled(
-                "causeway_peer_to_ship_bytes",
-                "Encoded bytes of the ops that the peer lacks.",
-                &peer,
-                bytes as f64,
-            );
+            gauge("causeway_peer_to_ship_bytes", "Encoded size of the ops that the peer lacks.", bytes as f64);
         }
-        if let Some(age) = self.oldest_age(&lacks, now) {
-            families.labelled(
-                "causeway_peer_to_ship_oldest_seconds",
-                "Time since the first op that the peer lacks was accepted; 0 when it lacks none.",
-                &peer,
-                age,
-            );
+        let oldest = if lacks.is_empty() { Some(now) } else { self.handle.oldest(&lacks).ok().flatten() };
+        if let Some(age) = oldest.map(|oldest| seconds_since(oldest, now)) {
+            gauge("causeway_peer_to_ship_oldest_seconds", "Age of the oldest op that the peer lacks, or 0.", age);
         }
-    }
-
-    /// Returns `None` if the log can't be read.
-    fn oldest_age(&self, lacks: &[OpRange], now: WallMs) -> Option<f64> {
-        if lacks.is_empty() {
-            return Some(0.0);
-        }
-        self.handle.oldest(lacks).ok()?.map(|oldest| seconds_since(oldest, now))
     }
 }
 
-impl Collector for NodeCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.iter().collect()
-    }
-
-    fn collect(&self) -> Vec<MetricFamily> {
-        let mut families = MetricFamilies::default();
-        let status = self.handle.status();
-        let view = status.view.clone();
-        self.of_node(&view, &mut families);
-        self.of_storage(&mut families);
-        self.of_queues(&view, &mut families);
-        Self::of_received(&view, &mut families);
-        Self::of_state_transfers(&status, &mut families);
-        for ((link, peer), sending) in view.links.iter().zip(&self.options.peers).zip(&status.sending) {
-            self.of_peer(&view, link, &peer.label(), &mut families);
-            Self::of_sending(*sending, &peer.label(), &mut families);
-        }
-        families.into_inner()
-    }
+fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
+    let TransferTotals { sent_keys, sent_bytes, received_keys, received_bytes } = status.moved;
+    let view = &status.view;
+    let mut counter = |name, help, value| scrape.counter(name, help, &[], value);
+    counter("causeway_received_ops_total", "Ops received from peers, including redundant ones.", view.received_ops);
+    counter("causeway_redundant_ops_total", "Received ops that this node already had.", view.redundant_ops);
+    counter("causeway_received_pushes_total", "Received pushes that contained ops.", view.received_pushes);
+    counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
+    counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
+    counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);
+    counter("causeway_state_transfer_received_bytes_total", "Bytes received in state transfers.", received_bytes);
+    counter("causeway_state_transfer_adoptions_total", "Completed state transfers to this node.", view.installations);
 }
 
-fn keys_left(progress: TransferProgress) -> u64 {
-    progress.all_keys.saturating_sub(progress.keys)
-}
-
-#[derive(Default)]
-pub(super) struct MetricFamilies(Vec<MetricFamily>);
-
-impl MetricFamilies {
-    pub(super) fn into_inner(self) -> Vec<MetricFamily> {
-        self.0
-    }
-
-    pub(super) fn gauge(&mut self, name: &str, help: &str, value: f64) {
-        self.labelled(name, help, &[], value);
-    }
-
-    fn labelled(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
-        let mut gauge = Gauge::default();
-        gauge.set_value(value);
-        let mut metric = Metric::from_gauge(gauge);
-        metric.set_label(pairs(labels));
-        self.add(name, help, MetricType::GAUGE, metric);
-    }
-
-    fn counter(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: u64) {
-        let mut counter = Counter::default();
-        counter.set_value(value as f64);
-        let mut metric = Metric::from_label(pairs(labels));
-        metric.set_counter(counter);
-        self.add(name, help, MetricType::COUNTER, metric);
-    }
-
-    fn add(&mut self, name: &str, help: &str, kind: MetricType, metric: Metric) {
-        if let Some(family) = self.0.iter_mut().find(|family| family.name() == name) {
-            family.mut_metric().push(metric);
-            return;
-        }
-        let mut family = MetricFamily::default();
-        family.set_name(name.to_owned());
-        family.set_help(help.to_owned());
-        family.set_field_type(kind);
-        family.set_metric(vec![metric]);
-        self.0.push(family);
-    }
-}
-
-fn pairs(labels: &[(&str, &str)]) -> Vec<LabelPair> {
-    let pair = |(name, value): &(&str, &str)| {
-        let mut pair = LabelPair::default();
-        pair.set_name((*name).to_owned());
-        pair.set_value((*value).to_owned());
-        pair
-    };
-    labels.iter().map(pair).collect()
-}
-
-pub(super) fn describe(family: &MetricFamily) -> Desc {
-    let labels = family.get_metric().first().map_or(&[][..], Metric::get_label);
-    let labels: HashMap<String, String> =
-        labels.iter().map(|pair| (pair.name().to_owned(), pair.value().to_owned())).collect();
-    Desc::new(family.name().to_owned(), family.help().to_owned(), Vec::new(), labels).expect(UNIQUE)
+fn add_transfer(name: &str, progress: Option<TransferProgress>, labels: &[(&str, &str)], scrape: &mut Scrape) {
+    let left = progress.map_or(0, |progress| progress.all_keys.saturating_sub(progress.keys));
+    scrape.gauge(name, "1 during a state transfer in this direction.", labels, progress.is_some().into());
+    scrape.gauge(&format!("{name}_keys_left"), "Estimated keys that remain in the transfer.", labels, left as f64);
 }

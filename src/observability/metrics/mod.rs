@@ -11,16 +11,15 @@
 pub mod clock;
 mod collector;
 pub mod process;
+mod scrape;
 pub mod watches;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use prometheus::{
-    Histogram, IntCounter, IntCounterVec, Registry, register_histogram_vec_with_registry,
-    register_histogram_with_registry, register_int_counter_vec_with_registry,
-};
+use prometheus::core::Collector;
+use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
 
 use crate::causality::{NodeId, WallMs};
 use crate::node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
@@ -80,7 +79,6 @@ pub struct NodeMetrics {
 }
 
 struct PeerMetrics {
-    label: String,
     /// The peer's id, if it is known.
     node: Mutex<Option<NodeId>>,
     acknowledged_seconds: Histogram,
@@ -90,61 +88,36 @@ struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    fn register(registry: &Registry, peers: &[MeasuredPeer]) -> Vec<Self> {
-        let acknowledged = register_histogram_vec_with_registry!(
-            "causeway_acknowledgement_latency_seconds",
-            "From the acceptance of a write on this node to when the peer said that it has it on disk.",
-            &["peer"],
-            REPLICATION_SECONDS.to_vec(),
-            registry
-        );
-        let pushes = register_int_counter_vec_with_registry!(
-            "causeway_pushes_total",
-            "Tries to push to a peer, with ops or without, by how they ended: ok, or the error.type that traces show.",
-            &["peer", "outcome"],
-            registry
-        );
-        let pushed_ops = register_int_counter_vec_with_registry!(
-            "causeway_pushed_ops_total",
-            "Ops in pushes that the peer answered.",
-            &["peer"],
-            registry
-        );
-        let (acknowledged, pushes, pushed_ops) =
-            (acknowledged.expect(UNIQUE), pushes.expect(UNIQUE), pushed_ops.expect(UNIQUE));
-        let of_peer = |peer: &MeasuredPeer| {
-            let label = peer.label();
-            pushes.with_label_values(&[&*label, OK]);
-            Self {
-                node: Mutex::new(peer.node),
-                acknowledged_seconds: acknowledged.with_label_values(&[&label]),
-                pushes: pushes.clone(),
-                pushed_ops: pushed_ops.with_label_values(&[&label]),
-                label,
-            }
-        };
-        peers.iter().map(of_peer).collect()
+    fn register(registry: &Registry, peer: &MeasuredPeer) -> Self {
+        let opts = |name, help| Opts::new(name, help).const_label("peer", peer.label());
+        let latency = opts("causeway_acknowledgement_latency_seconds", "Time until the peer acknowledged a write.");
+        let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer answered.");
+        let pushes = opts("causeway_pushes_total", "Attempts to push to the peer, by outcome: ok or an error.type.");
+        let pushes = register(registry, IntCounterVec::new(pushes, &["outcome"]));
+        pushes.with_label_values(&[OK]);
+        Self {
+            node: Mutex::new(peer.node),
+            acknowledged_seconds: histogram(registry, latency, &REPLICATION_SECONDS),
+            pushes,
+            pushed_ops: register(registry, IntCounter::with_opts(pushed_ops)),
+        }
     }
 }
 
 impl NodeMetrics {
     /// Registers the metrics. Each node needs a registry of its own.
     pub fn register(registry: &Registry, options: &MetricsOptions) -> Self {
+        let commit_seconds = Opts::new("causeway_commit_duration_seconds", "Time to make a group of ops durable.");
+        let commit_ops = Opts::new("causeway_commit_ops", "Ops made durable by one commit.");
+        let apply_seconds = Opts::new(
+            "causeway_apply_latency_seconds",
+            "Time until another node's write was visible here. Compares the clocks of both nodes.",
+        );
         Self {
-            commit_seconds: histogram(
-                registry,
-                "causeway_commit_duration_seconds",
-                "How long it took to make a group of ops durable.",
-                &COMMIT_SECONDS,
-            ),
-            commit_ops: histogram(registry, "causeway_commit_ops", "Ops made durable by one commit.", &COMMIT_OPS),
-            apply_seconds: histogram(
-                registry,
-                "causeway_apply_latency_seconds",
-                "From a write's acceptance on another node, by that node's clock, to its visibility here, by this one's.",
-                &REPLICATION_SECONDS,
-            ),
-            peers: PeerMetrics::register(registry, &options.peers),
+            commit_seconds: histogram(registry, commit_seconds, &COMMIT_SECONDS),
+            commit_ops: histogram(registry, commit_ops, &COMMIT_OPS),
+            apply_seconds: histogram(registry, apply_seconds, &REPLICATION_SECONDS),
+            peers: options.peers.iter().map(|peer| PeerMetrics::register(registry, peer)).collect(),
             newest_reading: Arc::default(),
             started: wall_now(),
         }
@@ -157,13 +130,20 @@ impl NodeMetrics {
 
     /// Registers the metrics that are read from the node when Prometheus asks.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
-        let scraped = NodeCollector::new(handle, options, self.newest_reading.clone(), self.started);
-        registry.register(Box::new(scraped)).expect(UNIQUE);
+        let newest_reading = self.newest_reading.clone();
+        let collector = NodeCollector { handle, options, newest_reading, started: self.started };
+        scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }
 
-fn histogram(registry: &Registry, name: &str, help: &str, bounds: &[f64]) -> Histogram {
-    register_histogram_with_registry!(name, help, bounds.to_vec(), registry).expect(UNIQUE)
+fn histogram(registry: &Registry, opts: Opts, bounds: &[f64]) -> Histogram {
+    register(registry, Histogram::with_opts(HistogramOpts::from(opts).buckets(bounds.to_vec())))
+}
+
+fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect(UNIQUE);
+    registry.register(Box::new(metric.clone())).expect(UNIQUE);
+    metric
 }
 
 impl Observer for NodeMetrics {
@@ -194,7 +174,7 @@ impl Observer for NodeMetrics {
     fn tried(&self, attempt: &PushAttempt) {
         let Some(peer) = self.peers.get(attempt.link.0) else { return };
         let outcome = attempt.error.as_ref().map_or(OK, |(error_type, _)| *error_type);
-        peer.pushes.with_label_values(&[&*peer.label, outcome]).inc();
+        peer.pushes.with_label_values(&[outcome]).inc();
         if attempt.error.is_none() {
             peer.pushed_ops.inc_by(attempt.ops.iter().map(OpRange::count).sum());
             *lock(&peer.node) = attempt.node;
