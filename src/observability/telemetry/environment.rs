@@ -1,6 +1,9 @@
-//! Reads OpenTelemetry's variables for traces. As its specification demands, an invalid value is ignored with a
-//! warning. The exporter itself reads `OTEL_EXPORTER_OTLP_HEADERS` and its kin, and the SDK reads the limits of spans
-//! (`OTEL_SPAN_*`).
+//! Reads OpenTelemetry's variables for traces. As the specification demands, an invalid value is ignored with a
+//! warning.
+//!
+//! The libraries read `OTEL_EXPORTER_OTLP_HEADERS` and `OTEL_SPAN_*` themselves. This module reads the other variables
+//! because the libraries don't read certificates, don't decode `%2C` in attributes, match the sampler's name only in
+//! lower case, and take 0 literally for timeouts, delays and sizes.
 
 use std::time::Duration;
 
@@ -61,25 +64,22 @@ struct Variables<'a> {
 
 impl Variables<'_> {
     fn options(&mut self) -> Option<TraceOptions> {
-        let endpoint = self.text(["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"])?;
-        if self.one_of(["OTEL_SDK_DISABLED"], &["true", "false"]) == Some("true")
-            || self.one_of(["OTEL_TRACES_EXPORTER"], &["otlp", "none"]) == Some("none")
+        let endpoint = self.text("OTEL_EXPORTER_OTLP_ENDPOINT")?;
+        if self.one_of("OTEL_SDK_DISABLED", &["true", "false"]) == Some("true")
+            || self.one_of("OTEL_TRACES_EXPORTER", &["otlp", "none"]) == Some("none")
         {
             return None;
         }
-        let protocols = ["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"];
-        if let Some(protocol @ ("http/protobuf" | "http/json")) =
-            self.one_of(protocols, &["grpc", "http/protobuf", "http/json"])
-        {
+        let protocol = self.one_of("OTEL_EXPORTER_OTLP_PROTOCOL", &["grpc", "http/protobuf", "http/json"]);
+        if let Some(protocol) = protocol.filter(|protocol| *protocol != "grpc") {
             self.warnings.push(format!("there are no traces: OTLP over {protocol} is not built in, only over grpc"));
             return None;
         }
-        self.one_of(["OTEL_EXPORTER_OTLP_TRACES_COMPRESSION", "OTEL_EXPORTER_OTLP_COMPRESSION"], &["none"]);
+        self.one_of("OTEL_EXPORTER_OTLP_COMPRESSION", &["none"]);
         let mut options = TraceOptions::new(&endpoint);
-        options.authority = self.text(["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"]);
-        let certificate =
-            self.text(["OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE", "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"]);
-        let key = self.text(["OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"]);
+        options.authority = self.text("OTEL_EXPORTER_OTLP_CERTIFICATE");
+        let certificate = self.text("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE");
+        let key = self.text("OTEL_EXPORTER_OTLP_CLIENT_KEY");
         options.identity = certificate.zip(key);
         options.timeout = self.timeout();
         options.sampler = self.sampler().unwrap_or(options.sampler);
@@ -87,20 +87,16 @@ impl Variables<'_> {
         options.resource = self.resource();
         // The SDK reads these, but does not warn.
         for limit in ["OTEL_SPAN_EVENT_COUNT_LIMIT", "OTEL_SPAN_LINK_COUNT_LIMIT", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"] {
-            self.number([limit], 0, u32::MAX);
+            self.number(limit, 0, u32::MAX);
         }
         (!matches!(options.sampler, Sampler::AlwaysOff)).then_some(options)
     }
 
-    /// Returns the first valid value of these variables, of which the specific one must come before the general one. An
-    /// empty variable counts as unset.
-    fn first<T, const N: usize>(
-        &mut self,
-        names: [&str; N],
-        expected: &str,
-        parse: impl Fn(&str) -> Option<T>,
-    ) -> Option<T> {
-        names.into_iter().find_map(|name| {
+    /// Parses a variable; an empty one counts as not set. A valid `OTEL_EXPORTER_OTLP_TRACES_X` overrides
+    /// `OTEL_EXPORTER_OTLP_X`.
+    fn value<T>(&mut self, name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let for_traces = name.contains("_OTLP_").then(|| name.replace("_OTLP_", "_OTLP_TRACES_"));
+        for_traces.as_deref().into_iter().chain([name]).find_map(|name| {
             let value = (self.read)(name).filter(|value| !value.is_empty())?;
             let parsed = parse(&value);
             if parsed.is_none() {
@@ -110,44 +106,44 @@ impl Variables<'_> {
         })
     }
 
-    fn text<const N: usize>(&mut self, names: [&str; N]) -> Option<String> {
-        self.first(names, "", |value| Some(value.to_owned()))
+    fn text(&mut self, name: &str) -> Option<String> {
+        self.value(name, "", |value| Some(value.to_owned()))
     }
 
-    fn one_of<const N: usize>(&mut self, names: [&str; N], known: &[&'static str]) -> Option<&'static str> {
+    fn one_of(&mut self, name: &str, known: &[&'static str]) -> Option<&'static str> {
         let find = |value: &str| known.iter().copied().find(|known| known.eq_ignore_ascii_case(value));
-        self.first(names, &known.join(" or "), find)
+        self.value(name, &known.join(" or "), find)
     }
 
-    fn number<const N: usize>(&mut self, names: [&str; N], least: u32, most: u32) -> Option<u32> {
+    fn number(&mut self, name: &str, least: u32, most: u32) -> Option<u32> {
         let parse = |value: &str| value.parse().ok().filter(|number| (least..=most).contains(number));
-        self.first(names, &format!("a whole number from {least} to {most}"), parse)
+        self.value(name, &format!("a whole number from {least} to {most}"), parse)
     }
 
     /// Returns the shorter of two timeouts: that of an export, and that of its batch.
     fn timeout(&mut self) -> Duration {
         // 0 means no timeout.
         let duration = |ms| Duration::from_millis(if ms == 0 { u32::MAX } else { ms }.into());
-        let export = self.number(["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"], 0, u32::MAX);
-        let batch = self.number(["OTEL_BSP_EXPORT_TIMEOUT"], 0, u32::MAX);
+        let export = self.number("OTEL_EXPORTER_OTLP_TIMEOUT", 0, u32::MAX);
+        let batch = self.number("OTEL_BSP_EXPORT_TIMEOUT", 0, u32::MAX);
         duration(export.unwrap_or(10_000)).min(duration(batch.unwrap_or(30_000)))
     }
 
     fn batch(&mut self, options: &mut TraceOptions) {
         const MAX: u32 = 1_000_000;
-        let queue = self.number(["OTEL_BSP_MAX_QUEUE_SIZE"], 1, MAX);
+        let queue = self.number("OTEL_BSP_MAX_QUEUE_SIZE", 1, MAX);
         options.max_queue = queue.map_or(options.max_queue, |queue| queue as usize);
-        let batch = self.number(["OTEL_BSP_MAX_EXPORT_BATCH_SIZE"], 1, MAX);
+        let batch = self.number("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 1, MAX);
         options.max_batch = batch.map_or(options.max_batch, |batch| batch as usize).min(options.max_queue);
-        let delay = self.number(["OTEL_BSP_SCHEDULE_DELAY"], 1, u32::MAX);
+        let delay = self.number("OTEL_BSP_SCHEDULE_DELAY", 1, u32::MAX);
         options.delay = delay.map_or(options.delay, |ms| Duration::from_millis(ms.into()));
     }
 
     fn sampler(&mut self) -> Option<Sampler> {
         let ratio = |value: &str| value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
-        let ratio = self.first(["OTEL_TRACES_SAMPLER_ARG"], "a number from 0 to 1", ratio).unwrap_or(1.0);
+        let ratio = self.value("OTEL_TRACES_SAMPLER_ARG", "a number from 0 to 1", ratio).unwrap_or(1.0);
         let expected = "always_on, always_off or traceidratio, each also with parentbased_ before it";
-        self.first(["OTEL_TRACES_SAMPLER"], expected, |value| {
+        self.value("OTEL_TRACES_SAMPLER", expected, |value| {
             let name = value.to_ascii_lowercase();
             let root = match name.strip_prefix("parentbased_").unwrap_or(&name) {
                 "always_on" => Sampler::AlwaysOn,
@@ -166,8 +162,8 @@ impl Variables<'_> {
             Some((decoded(key).filter(|key| !key.is_empty())?, decoded(value)?))
         };
         let pairs = |list: &str| list.split(',').filter(|part| !part.trim().is_empty()).map(pair).collect();
-        let pairs: Option<Vec<_>> = self.first(["OTEL_RESOURCE_ATTRIBUTES"], "KEY=VALUE, with commas between", pairs);
-        let name = self.text(["OTEL_SERVICE_NAME"]).map(|name| ("service.name".to_owned(), name));
+        let pairs: Option<Vec<_>> = self.value("OTEL_RESOURCE_ATTRIBUTES", "KEY=VALUE, with commas between", pairs);
+        let name = self.text("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name));
         // If a key occurs twice, the later value counts.
         pairs.into_iter().flatten().chain(name).collect()
     }
