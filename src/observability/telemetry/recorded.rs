@@ -64,13 +64,9 @@ impl RecordedOps {
         let mut found = Vec::new();
         let mut left = MAX_LOOKED_THROUGH;
         for range in ranges {
-            let mut rest = Some(OpRange { last: range.last.min(range.first + left - 1), ..*range });
-            left -= rest.as_ref().map_or(0, OpRange::count).min(left);
-            while let Some(range) = rest {
-                let (sampled, next) = self.start_of(range);
-                found.extend(sampled);
-                rest = next;
-            }
+            let range = OpRange { last: range.last.min(range.first + left - 1), ..*range };
+            left -= range.count().min(left);
+            found.extend(self.in_range(range));
             if left == 0 || found.len() >= MAX_NAMED {
                 break;
             }
@@ -79,12 +75,16 @@ impl RecordedOps {
         found
     }
 
-    /// Returns the recorded ops at the start of a range, and the rest of the range.
-    pub(super) fn start_of(&self, range: OpRange) -> (Vec<SampledOp>, Option<OpRange>) {
-        let known = self.recent.lock().unwrap_or_else(PoisonError::into_inner).start_of(range);
-        let (sampled, through) = known.unwrap_or_else(|last| self.read(OpRange { last, ..range }));
-        let rest = OpRange { first: through + 1, ..range };
-        (sampled, Some(rest).filter(|rest| rest.count() > 0))
+    /// Returns the recorded ops in a range. The iterator fetches them in batches, and holds no lock in between.
+    pub(super) fn in_range(&self, mut range: OpRange) -> impl Iterator<Item = SampledOp> {
+        let batches = std::iter::from_fn(move || {
+            let rest = (range.count() > 0).then_some(range)?;
+            let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner).start_of(rest);
+            let (sampled, through) = recent.unwrap_or_else(|last| self.read(OpRange { last, ..rest }));
+            range.first = through + 1;
+            Some(sampled)
+        });
+        batches.flatten()
     }
 
     /// Reads the start of a range from the log. Ops that are missing or can't be read get no spans.

@@ -93,18 +93,11 @@ impl WorkerState {
     }
 
     fn acknowledged(&mut self, peer: NodeId, ops: &[OpRange], by_state: bool, at: SystemTime) {
-        for range in ops {
-            let mut rest = Some(*range);
-            while let Some(range) = rest {
-                let (sampled, next) = self.recorded.start_of(range);
-                for op in sampled {
-                    let tries = self.peers.get(&peer).and_then(|link| self.links.get(link));
-                    let between = tries.map(|tries| tries.between(time(op.accepted), at)).unwrap_or_default();
-                    self.spans.replicate(&op, peer, &between, by_state, at);
-                    self.pace.note();
-                }
-                rest = next;
-            }
+        let tries = self.peers.get(&peer).and_then(|link| self.links.get(link));
+        for op in ops.iter().flat_map(|range| self.recorded.in_range(*range)) {
+            let between = tries.map(|tries| tries.between(time(op.accepted), at)).unwrap_or_default();
+            self.spans.replicate(&op, peer, &between, by_state, at);
+            self.pace.note();
         }
     }
 
