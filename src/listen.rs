@@ -16,22 +16,21 @@ mod tls;
 mod workers;
 mod write_deadline;
 
-use std::future::{Future, poll_fn};
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use self::close_unread::CloseUnread;
 use self::refusal::{TOO_MANY, refuse};
 use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
@@ -97,7 +96,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// For how long, and how much, the listener reads and discards after the last answer if the client still sends. Closing
 /// at once would reset the connection, and the client could lose the answer.
 const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES: usize = 16 * 1024 * 1024;
+const LINGER_BYTES: u64 = 16 * 1024 * 1024;
 
 /// How many connections can get the `503` at a time. Beyond that, a connection is closed without an answer.
 const MAX_REFUSALS: usize = 256;
@@ -110,13 +109,13 @@ pub async fn serve(
     options: ListenOptions,
     shutdown: impl Future<Output = ()>,
 ) -> ListenerEnd {
-    let server = HttpServer::new(router, &options);
     let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
     let (stop, stopping) = watch::channel(false);
+    let server = HttpServer::new(router, options.clone(), stopping);
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     loop {
-        options.metrics.open(connections.len());
+        options.metrics.open.set(connections.len() as i64);
         let accepted = tokio::select! {
             () = &mut shutdown => break,
             Some(_) = connections.join_next() => continue,
@@ -130,22 +129,21 @@ pub async fn serve(
         };
         if connections.len() < options.max_connections {
             let server = server.clone();
-            let (only, stopping) = (options.only_local.clone(), stopping.clone());
             match &options.workers {
-                None => connections.spawn(server.connection(stream, only, stopping)),
+                None => connections.spawn(server.connection(stream)),
                 Some(workers) => {
                     let Ok(stream) = stream.into_std() else { continue };
                     let connection = async move {
                         // This fails if there is no file descriptor left to wait with; then the connection is lost.
                         if let Ok(stream) = TcpStream::from_std(stream) {
-                            server.connection(stream, only, stopping).await;
+                            server.connection(stream).await;
                         }
                     };
                     connections.spawn_on(connection, workers.next())
                 }
             };
         } else {
-            options.metrics.refused();
+            options.metrics.refused.inc();
             // A refusal over TLS would cost more than serving other connections.
             if options.tls.is_some() {
                 continue;
@@ -170,14 +168,12 @@ pub async fn serve(
 struct HttpServer {
     http: http1::Builder,
     router: Router,
-    take_timeout: Duration,
-    handshake_timeout: Duration,
-    tls: Option<Acceptor>,
-    metrics: ListenerMetrics,
+    options: ListenOptions,
+    stopping: watch::Receiver<bool>,
 }
 
 impl HttpServer {
-    fn new(router: Router, options: &ListenOptions) -> Self {
+    fn new(router: Router, options: ListenOptions, stopping: watch::Receiver<bool>) -> Self {
         let mut http = http1::Builder::new();
         // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client
         // is gone only when it writes the answer. Until then, the request counts as under way, like the work that it
@@ -187,63 +183,57 @@ impl HttpServer {
             .header_read_timeout(options.idle_timeout)
             .max_header_size(options.max_head_bytes)
             .max_buf_size(BUFFER_BYTES.max(options.max_head_bytes));
-        let ListenOptions { take_timeout, handshake_timeout, tls, metrics, .. } = options.clone();
-        Self { http, router, take_timeout, handshake_timeout, tls, metrics }
+        Self { http, router, options, stopping }
     }
 
-    async fn connection(self, stream: TcpStream, only: Option<LocalFilter>, mut stopping: watch::Receiver<bool>) {
-        if let Some(only) = only
+    async fn connection(mut self, stream: TcpStream) {
+        if let Some(only) = &self.options.only_local
             && !only.allows(&stream).await
         {
             return;
         }
         // Answers are written in one piece. With Nagle's algorithm, the last part could wait for an acknowledgement.
         let _ = stream.set_nodelay(true);
-        let patience = self.take_timeout;
-        let Some(acceptor) = &self.tls else {
-            return self.serve(WriteDeadline::new(stream, patience), stopping, None).await;
+        let patience = self.options.take_timeout;
+        let Some(acceptor) = &self.options.tls else {
+            return self.serve(WriteDeadline::new(stream, patience), pending()).await;
         };
         let (config, replaced) = acceptor.begin();
         let begun = tokio::select! {
-            begun = tls::begin(stream, config, patience, self.handshake_timeout) => begun,
-            _ = stopping.wait_for(|stop| *stop) => return,
+            begun = tls::begin(stream, config, patience, self.options.handshake_timeout) => begun,
+            _ = self.stopping.wait_for(|stop| *stop) => return,
         };
         match begun {
-            AcceptedStream::Tls(stream) => self.serve(stream, stopping, replaced).await,
-            AcceptedStream::NoTls => self.metrics.no_tls(),
+            AcceptedStream::Tls(stream) => self.serve(stream, replaced).await,
+            AcceptedStream::NoTls => self.options.metrics.no_tls.inc(),
             AcceptedStream::Nothing => {}
         }
     }
 
     /// Serves requests until either side ends the connection, this node stops, or the TLS configuration is replaced.
-    async fn serve(
-        self,
-        stream: impl Connection,
-        mut stopping: watch::Receiver<bool>,
-        mut replaced: Option<watch::Receiver<()>>,
-    ) {
-        let mut connection =
-            self.http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(CloseUnread(self.router)));
-        let mut told = false;
-        loop {
+    async fn serve(mut self, stream: impl Connection, replaced: impl Future<Output = ()>) {
+        let service = service_fn(|request| close_unread::answer(self.router.clone(), request));
+        let mut connection = self.http.serve_connection(TokioIo::new(stream), service);
+        let closing = async {
             tokio::select! {
-                biased;
-                ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => {
-                    // The client caused the error: it does not speak HTTP, is too slow, or is gone. hyper has answered
-                    // if it could, and a log line for each would be too much.
-                    let _: Result<(), hyper::Error> = ended;
-                    break;
-                }
-                () = either(&mut stopping, &mut replaced), if !told => {
-                    told = true;
-                    Pin::new(&mut connection).graceful_shutdown();
-                }
+                _ = self.stopping.wait_for(|stop| *stop) => {}
+                () = replaced => {}
             }
-        }
+        };
+        // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has answered if it could,
+        // and a log line for each client would flood the log.
+        let _: Result<(), hyper::Error> = tokio::select! {
+            biased;
+            ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => ended,
+            () = closing => {
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
+                poll_fn(|cx| connection.poll_without_shutdown(cx)).await
+            }
+        };
         let stream = connection.into_parts().io.into_inner();
-        if stream.taken().is_stuck() {
+        if stream.taken().is_stuck {
             // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
-            let _ = stream.taken().get_ref().set_zero_linger();
+            let _ = stream.taken().stream.set_zero_linger();
         } else {
             linger(stream).await;
         }
@@ -252,43 +242,20 @@ impl HttpServer {
 
 /// A connection that requests arrive on, with or without TLS.
 trait Connection: AsyncRead + AsyncWrite + Unpin {
-    fn taken(&self) -> &WriteDeadline<TcpStream>;
+    fn taken(&self) -> &WriteDeadline;
 }
 
-impl Connection for WriteDeadline<TcpStream> {
+impl Connection for WriteDeadline {
     fn taken(&self) -> &Self {
         self
-    }
-}
-
-/// Returns when the connection should accept no more requests.
-async fn either(stopping: &mut watch::Receiver<bool>, replaced: &mut Option<watch::Receiver<()>>) {
-    let replaced = async {
-        match replaced {
-            // An error means that the sender is gone, because the node is stopping.
-            Some(replaced) => drop(replaced.changed().await),
-            None => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        _ = stopping.wait_for(|stop| *stop) => {}
-        () = replaced => {}
     }
 }
 
 /// Closes the connection such that the client can still read its last answer.
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let drain = async {
-        let mut left = LINGER_BYTES;
-        let mut scratch = [0; 16 * 1024];
         stream.shutdown().await?;
-        while left > 0 {
-            match stream.read(&mut scratch).await? {
-                0 => break,
-                read => left = left.saturating_sub(read),
-            }
-        }
-        Ok::<(), std::io::Error>(())
+        tokio::io::copy(&mut stream.take(LINGER_BYTES), &mut tokio::io::sink()).await
     };
     let _ = timeout(LINGER, drain).await;
 }

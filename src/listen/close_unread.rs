@@ -12,31 +12,26 @@ use axum::body::{Bytes, HttpBody};
 use axum::http::HeaderValue;
 use axum::http::header::CONNECTION;
 use axum::response::Response;
-use axum::routing::future::RouteFuture;
+use futures_util::TryFutureExt;
 use hyper::Request;
 use hyper::body::{Frame, Incoming, SizeHint};
-use pin_project_lite::pin_project;
 use tower::Service;
 
-/// Answers requests with a router, and adds `connection: close` if the body was not read to its end.
-#[derive(Clone)]
-pub(super) struct CloseUnread(pub(super) Router);
-
-impl Service<Request<Incoming>> for CloseUnread {
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Answering;
-
-    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<Request<Incoming>>::poll_ready(&mut self.0, context)
-    }
-
-    fn call(&mut self, request: Request<Incoming>) -> Answering {
-        // Most requests have no body.
-        let unread = (!request.body().is_end_stream()).then(|| Arc::new(AtomicBool::new(true)));
-        let request = request.map(|body| TrackedBody { body, unread: unread.clone() });
-        Answering { answer: self.0.call(request), unread }
-    }
+/// Answers a request, and adds `connection: close` if the handler did not read the body to its end.
+pub(super) fn answer(
+    mut router: Router,
+    request: Request<Incoming>,
+) -> impl Future<Output = Result<Response, Infallible>> {
+    // Most requests have no body.
+    let unread = (!request.body().is_end_stream()).then(|| Arc::new(AtomicBool::new(true)));
+    let request = request.map(|body| TrackedBody { body, unread: unread.clone() });
+    // A router is always ready, so it needs no `poll_ready`.
+    router.call(request).map_ok(|mut response| {
+        if unread.is_some_and(|unread| unread.load(Ordering::Relaxed)) {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    })
 }
 
 /// A body that records when it was read to its end.
@@ -69,26 +64,5 @@ impl HttpBody for TrackedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-pin_project! {
-    pub(super) struct Answering {
-        #[pin]
-        answer: RouteFuture<Infallible>,
-        unread: Option<Arc<AtomicBool>>,
-    }
-}
-
-impl Future for Answering {
-    type Output = Result<Response, Infallible>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut task::Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        let Ok(mut response) = ready!(this.answer.poll(context));
-        if this.unread.as_ref().is_some_and(|unread| unread.load(Ordering::Relaxed)) {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        Poll::Ready(Ok(response))
     }
 }

@@ -16,15 +16,15 @@ use super::{Connection, linger};
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-impl Connection for Box<TlsStream<WriteDeadline<TcpStream>>> {
-    fn taken(&self) -> &WriteDeadline<TcpStream> {
+impl Connection for Box<TlsStream<WriteDeadline>> {
+    fn taken(&self) -> &WriteDeadline {
         self.get_ref().0
     }
 }
 
 /// The outcome of a handshake.
 pub(super) enum AcceptedStream {
-    Tls(Box<TlsStream<WriteDeadline<TcpStream>>>),
+    Tls(Box<TlsStream<WriteDeadline>>),
     /// The handshake failed. If possible, the client was told why. The connection is closed.
     NoTls,
     /// The client closed the connection without sending anything, as port checks do.

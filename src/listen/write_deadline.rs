@@ -9,18 +9,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 /// How much must be sent before a deadline. The kernel reports room only when there is much of it.
 const LEAST_BYTES: usize = 64 * 1024;
 
 /// A connection whose writes fail when they make too little progress.
-pub(super) struct WriteDeadline<S> {
-    stream: S,
+pub(super) struct WriteDeadline {
+    pub(super) stream: TcpStream,
     patience: Duration,
     waiting: Option<StalledWrite>,
     /// Whether a write failed because the client read too little.
-    is_stuck: bool,
+    pub(super) is_stuck: bool,
 }
 
 /// The deadline of a write that had to wait.
@@ -30,18 +31,9 @@ struct StalledWrite {
     taken: usize,
 }
 
-impl<S> WriteDeadline<S> {
-    pub(super) fn new(stream: S, patience: Duration) -> Self {
+impl WriteDeadline {
+    pub(super) fn new(stream: TcpStream, patience: Duration) -> Self {
         Self { stream, patience, waiting: None, is_stuck: false }
-    }
-
-    pub(super) fn get_ref(&self) -> &S {
-        &self.stream
-    }
-
-    /// Whether a write failed because the client read too little.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.is_stuck
     }
 
     fn after_write(&mut self, context: &mut Context<'_>, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -68,13 +60,13 @@ impl<S> WriteDeadline<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WriteDeadline<S> {
+impl AsyncRead for WriteDeadline {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, to)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WriteDeadline<S> {
+impl AsyncWrite for WriteDeadline {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let wrote = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.after_write(context, wrote)

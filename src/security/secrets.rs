@@ -143,24 +143,27 @@ struct FileWatch {
 /// until the returned set is dropped.
 pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registry) -> (SharedKeyring, JoinSet<()>) {
     let is_bad = is_bad("causeway_secret_file_bad", "the cluster's secrets", registry);
-    let mut watching = JoinSet::new();
-    let Some((path, secrets)) = file else { return (SharedKeyring::default(), watching) };
+    let Some((path, secrets)) = file else { return (SharedKeyring::default(), JoinSet::new()) };
     let keyring = Keyring::new(&secrets, cluster);
     say("this cluster has secrets", &keyring);
     let keys = SharedKeyring::new(keyring);
-    watching.spawn(FileWatch::of_secrets(path, cluster, keys.clone(), secrets, is_bad).run());
-    (keys, watching)
+    let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, is_bad);
+    (keys, JoinSet::from_iter([watch.run()]))
 }
 
 /// Returns which clients a node admits. The tokens change with their file, as in [`start`].
 pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (ClientAccess, JoinSet<()>) {
     let is_bad = is_bad("causeway_tokens_file_bad", "the tokens of clients", registry);
-    let mut watching = JoinSet::new();
-    let Some((path, tokens)) = file else { return (ClientAccess::default(), watching) };
+    let Some((path, tokens)) = file else { return (ClientAccess::default(), JoinSet::new()) };
     say_tokens("clients need a token", &tokens);
-    let clients = ClientAccess::with(tokens);
-    watching.spawn(FileWatch::of_tokens(path, clients.clone(), is_bad).run());
-    (clients, watching)
+    let clients = ClientAccess::with(tokens.clone());
+    let (paths, active) = (vec![path.clone()], clients.clone());
+    let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
+    let watch = FileWatch::new(paths, tokens, is_bad, read, move |tokens| {
+        say_tokens("the tokens of clients were read anew", tokens);
+        active.replace(tokens.clone());
+    });
+    (clients, JoinSet::from_iter([watch.run()]))
 }
 
 fn is_bad(name: &str, what: &str, registry: &Registry) -> IntGauge {
@@ -173,39 +176,35 @@ fn gauge(name: &str, help: &str, registry: &Registry) -> IntGauge {
 }
 
 impl FileWatch {
-    fn new(paths: Vec<PathBuf>, take: Reload, is_bad: IntGauge) -> Self {
+    /// `current` is the content in use. The watch calls `apply` when `read` returns different content, or valid content
+    /// after an error.
+    fn new<T: PartialEq + Send + 'static>(
+        paths: Vec<PathBuf>,
+        mut current: T,
+        is_bad: IntGauge,
+        read: impl Fn() -> Result<T, InvalidFile> + Send + 'static,
+        apply: impl Fn(&T) + Send + 'static,
+    ) -> Self {
+        let take: Reload = Box::new(move |was_bad| {
+            let content = read()?;
+            if was_bad || content != current {
+                apply(&content);
+                current = content;
+            }
+            Ok(())
+        });
         Self { paths, take, read: Vec::new(), seen: Vec::new(), is_bad, told: None }
     }
 
-    /// Watches a file with secrets. `keys` were derived from `held`, which the file contained a moment ago.
-    fn of_secrets(path: PathBuf, cluster: &str, keys: SharedKeyring, mut held: Secrets, is_bad: IntGauge) -> Self {
-        let cluster = cluster.to_owned();
-        let paths = vec![path.clone()];
-        let take: Reload = Box::new(move |was_bad| {
-            let secrets = read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why))?;
-            if secrets != held || was_bad {
-                let keyring = Keyring::new(&secrets, &cluster);
-                say("the cluster's secrets were read anew", &keyring);
-                held = secrets;
-                keys.replace(keyring);
-            }
-            Ok(())
-        });
-        Self::new(paths, take, is_bad)
-    }
-
-    /// Watches a file with tokens, which `clients` already has.
-    fn of_tokens(path: PathBuf, clients: ClientAccess, is_bad: IntGauge) -> Self {
-        let paths = vec![path.clone()];
-        let take: Reload = Box::new(move |was_bad| {
-            let tokens = read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why))?;
-            if was_bad || clients.tokens().is_none_or(|held| *held != tokens) {
-                say_tokens("the tokens of clients were read anew", &tokens);
-                clients.replace(tokens);
-            }
-            Ok(())
-        });
-        Self::new(paths, take, is_bad)
+    /// Watches a file with secrets. `keys` were derived from `current`.
+    fn of_secrets(path: PathBuf, cluster: &str, keys: SharedKeyring, current: Secrets, is_bad: IntGauge) -> Self {
+        let (paths, cluster) = (vec![path.clone()], cluster.to_owned());
+        let read = move || read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why));
+        Self::new(paths, current, is_bad, read, move |secrets| {
+            let keyring = Keyring::new(secrets, &cluster);
+            say("the cluster's secrets were read anew", &keyring);
+            keys.replace(keyring);
+        })
     }
 
     /// Checks the files at each interval until the future is dropped.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::header::Challenge;
+use super::verifier::RejectReason;
 
 /// How many of a run's latest numbers are remembered. Requests can overtake each other; older ones are refused.
 pub const WINDOW: u64 = 64;
@@ -20,14 +21,6 @@ pub struct ReplayFilter {
     runs: BTreeMap<u64, SequenceWindow>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplayRejection {
-    /// The request names the challenge of another process, or an earlier one of this process.
-    OtherChallenge,
-    /// The request was accepted before, or is so old that it may have been.
-    Replayed,
-}
-
 impl ReplayFilter {
     /// `boot` are random bits of this process.
     pub fn new(boot: u64) -> Self {
@@ -40,17 +33,17 @@ impl ReplayFilter {
     }
 
     /// Accepts a request unless it was accepted before. Its signature must be verified already.
-    pub fn take(&mut self, challenge: Challenge, run: u64, number: u64) -> Result<(), ReplayRejection> {
+    pub fn take(&mut self, challenge: Challenge, run: u64, number: u64) -> Result<(), RejectReason> {
         if challenge != self.challenge {
-            return Err(ReplayRejection::OtherChallenge);
+            return Err(RejectReason::OtherChallenge);
         }
         if let Some(window) = self.runs.get_mut(&run) {
-            return if window.take(number) { Ok(()) } else { Err(ReplayRejection::Replayed) };
+            return if window.take(number) { Ok(()) } else { Err(RejectReason::Replayed) };
         }
         if self.runs.len() == MAX_RUNS {
             self.runs.clear();
             self.challenge.epoch += 1;
-            return Err(ReplayRejection::OtherChallenge);
+            return Err(RejectReason::OtherChallenge);
         }
         self.runs.insert(run, SequenceWindow { highest: number, taken: 1 });
         Ok(())

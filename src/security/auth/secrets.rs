@@ -15,16 +15,10 @@ const NONE: &str = "none";
 /// Some editors put this before the first line.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The secrets of a cluster. The first signs, all are accepted. One of them can be `none`: unsigned requests.
+/// The secrets of a cluster. The first signs, all are accepted. `None` is the line `none`, which stands for
+/// unsigned requests. A secret keeps its byte order mark and quotes.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secrets(Vec<SecretLine>);
-
-/// A line of the file. A secret keeps its byte order mark and quotes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum SecretLine {
-    None,
-    Secret(String),
-}
+pub struct Secrets(Vec<Option<String>>);
 
 /// Why a file with secrets is invalid. Never shows what the file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,15 +50,15 @@ impl Secrets {
             let (line, characters) = (index + 1, written.chars().count());
             let text = written.trim_start_matches(BYTE_ORDER_MARK).trim_start();
             if text.starts_with('#') && text != written && characters >= MIN_CHARACTERS {
-                marked_comment = Some(SecretLine::Secret(written.to_owned()));
+                marked_comment = Some(Some(written.to_owned()));
             }
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
             let parsed = match text {
-                NONE => SecretLine::None,
+                NONE => None,
                 _ if characters < MIN_CHARACTERS => return Err(InvalidSecrets::TooShort { line, characters }),
-                _ => SecretLine::Secret(written.to_owned()),
+                _ => Some(written.to_owned()),
             };
             if !seen.insert(parsed.clone()) {
                 return Err(InvalidSecrets::Twice { line });
@@ -75,7 +69,7 @@ impl Secrets {
         lines.extend(marked_comment);
         match lines.len() {
             0 => Err(InvalidSecrets::Empty),
-            _ if lines == [SecretLine::None] => Err(InvalidSecrets::Empty),
+            _ if lines == [None] => Err(InvalidSecrets::Empty),
             1..=MAX_SECRETS => Ok(Self(lines)),
             _ => Err(InvalidSecrets::TooMany),
         }
@@ -83,17 +77,17 @@ impl Secrets {
 
     /// Whether unsigned requests are accepted.
     pub fn accept_none(&self) -> bool {
-        self.0.contains(&SecretLine::None)
+        self.0.contains(&None)
     }
 
     /// The secret that signs; `None` if this node signs nothing.
     pub(super) fn first(&self) -> Option<&str> {
-        self.0.first().and_then(SecretLine::secret)
+        self.0.first().and_then(Option::as_deref)
     }
 
     /// All secrets, without the line `none`.
     pub(super) fn all(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(SecretLine::secret)
+        self.0.iter().filter_map(Option::as_deref)
     }
 }
 
@@ -105,15 +99,6 @@ pub(super) fn alike(written: &str) -> impl Iterator<Item = String> {
     let plain = unquoted('"').or_else(|| unquoted('\'')).unwrap_or(unmarked).to_owned();
     let quoted = [plain.clone(), format!("\"{plain}\""), format!("'{plain}'")];
     quoted.into_iter().flat_map(|text| [format!("{BYTE_ORDER_MARK}{text}"), text])
-}
-
-impl SecretLine {
-    fn secret(&self) -> Option<&str> {
-        match self {
-            Self::None => None,
-            Self::Secret(secret) => Some(secret),
-        }
-    }
 }
 
 /// Shows only how many there are.

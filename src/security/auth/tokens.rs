@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 /// No cluster needs more.
@@ -109,9 +110,7 @@ pub struct Tokens(BTreeMap<TokenHash, Arc<Grant>>);
 type TokenHash = [u8; SHA256_OUTPUT_LEN];
 
 fn hash(token: &str) -> TokenHash {
-    let mut hash = [0; SHA256_OUTPUT_LEN];
-    hash.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
-    hash
+    digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 impl Tokens {
@@ -202,14 +201,9 @@ fn prefix(text: &str) -> Result<String, &'static str> {
 
 /// Decodes a prefix, in which `%` and two hexadecimal digits stand for a byte. It must not be empty or `*`.
 fn decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok().filter(|prefix| !prefix.is_empty() && text != ALL)
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = !text.is_empty() && text != ALL && text.split('%').skip(1).all(is_escape);
+    String::from_utf8(percent_decode_str(text).collect()).ok().filter(|_| is_valid)
 }
 
 fn encoded(prefix: &str) -> String {

@@ -6,7 +6,7 @@ use blake3::Hasher;
 
 use super::header::{self, Challenge, Digest, PeerHeader, SignedHeader};
 use super::keys::{KeyId, SharedKeyring, SigningKey};
-use super::replays::{ReplayFilter, ReplayRejection};
+use super::replays::ReplayFilter;
 
 /// Accepts requests that prove to come from a node of the cluster.
 #[derive(Debug)]
@@ -37,6 +37,7 @@ pub enum RejectReason {
     /// Signed for another process. The sender then asks for the challenge of this one.
     #[error("the request is meant for another process, or for one that ran here before")]
     OtherChallenge,
+    /// Also covers a request that is too old for the replay filter.
     #[error("the request came before")]
     Replayed,
     #[error("the body of the request is not the one that was signed")]
@@ -102,18 +103,9 @@ impl RequestVerifier {
     /// Verifies a request by its head. A signed request is accepted only once.
     pub fn admit(&self, method: &str, path: &str, header: Option<&str>) -> Result<VerifiedRequest, RejectedRequest> {
         let Some((claim, key)) = self.identify(method, path, header)? else { return Ok(VerifiedRequest::Unsigned) };
-        let taken = match claim.challenge {
-            Some(challenge) => self.replays().take(challenge, claim.run, claim.number),
-            None => Err(ReplayRejection::OtherChallenge),
-        };
-        let refused = |known| RejectedRequest {
-            from: Some(claim.from),
-            why: match known {
-                ReplayRejection::OtherChallenge => RejectReason::OtherChallenge,
-                ReplayRejection::Replayed => RejectReason::Replayed,
-            },
-        };
-        taken.map_err(refused)?;
+        let refused = |why| RejectedRequest { from: Some(claim.from), why };
+        let challenge = claim.challenge.ok_or(refused(RejectReason::OtherChallenge))?;
+        self.replays().take(challenge, claim.run, claim.number).map_err(refused)?;
         Ok(VerifiedRequest::Signed(VerifiedHead::new(&claim, key)))
     }
 

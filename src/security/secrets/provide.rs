@@ -1,7 +1,6 @@
 //! Puts the cluster's secret into the file that its nodes read.
 
 use std::ffi::OsString;
-use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
@@ -62,12 +61,7 @@ fn bad(path: &Path) -> impl Fn(io::Error) -> InvalidFile {
 fn new_secret() -> io::Result<String> {
     let mut random = [0_u8; 32];
     getrandom::fill(&mut random).map_err(io::Error::other)?;
-    let mut line = String::new();
-    for byte in random {
-        // Writing to a `String` can't fail.
-        let _ = write!(line, "{byte:02x}");
-    }
-    Ok(line + "\n")
+    Ok(random.map(|byte| format!("{byte:02x}")).concat() + "\n")
 }
 
 /// Writes a new file beside `path`, which `name` then gives that name. After this returns, the file survives a power

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use prometheus::{IntGauge, Registry};
+use prometheus::Registry;
 use tokio::task::JoinSet;
 
-use super::{FileWatch, InvalidFile, Reload, Role, SecretsError, bytes, gauge, text};
-use crate::security::tls::{ActiveTls, CertifiedIdentity, IdentityFile, TlsMaterial, TrustedAuthorities};
+use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, is_bad, text};
+use crate::security::tls::{ActiveTls, CertifiedIdentity, InvalidTlsFile, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
 const MAX_PEM_BYTES: u64 = 1 << 20;
@@ -46,9 +46,11 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedIdentity, Ve
         (certificate_pem, key_pem) => return Err(certificate_pem.err().into_iter().chain(key_pem.err()).collect()),
     };
     CertifiedIdentity::parse(&certificate_pem, &key_pem).map_err(|wrong| {
-        let bad = wrong.into_iter().map(|(part, why)| match part {
-            IdentityFile::Certificate => InvalidFile::new(Role::Certificate, certificate, why),
-            IdentityFile::Key => InvalidFile::new(Role::Key, key, why),
+        let bad = wrong.into_iter().map(|why| match why {
+            InvalidTlsFile::NoCertificate | InvalidTlsFile::BadCertificate(_) => {
+                InvalidFile::new(Role::Certificate, certificate, why)
+            }
+            _ => InvalidFile::new(Role::Key, key, why),
         });
         bad.collect()
     })
@@ -61,49 +63,30 @@ fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
 /// with the files until the returned set is dropped.
 pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> (ActiveTls, JoinSet<()>) {
-    let is_bad = gauge(
-        "causeway_tls_files_bad",
-        "1 while one of the files for TLS can't be used, and what was there before is in force.",
-        registry,
-    );
+    let is_bad = is_bad("causeway_tls_files_bad", "a certificate or key", registry);
     let expires = gauge(
         "causeway_tls_certificate_expires_timestamp_seconds",
         "When the certificate in force expires, since the Unix epoch; 0 without one.",
         registry,
     );
-    let mut watching = JoinSet::new();
-    let paths: Vec<PathBuf> = files.paths().cloned().collect();
-    if !paths.is_empty() {
-        say("this node speaks TLS", &material);
+    let tls = ActiveTls::new(material.clone());
+    let identity = files.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
+    let paths: Vec<PathBuf> = identity.chain(&files.authorities).cloned().collect();
+    if paths.is_empty() {
+        return (tls, JoinSet::new());
     }
+    say("this node speaks TLS", &material);
     expires.set(expiry(&material));
-    let tls = ActiveTls::new(material);
-    if !paths.is_empty() {
-        watching.spawn(FileWatch::new(paths, take(files, tls.clone(), expires), is_bad).run());
-    }
-    (tls, watching)
-}
-
-impl TlsFiles {
-    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        let identity = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
-        identity.chain(&self.authorities)
-    }
-}
-
-fn take(files: TlsFiles, tls: ActiveTls, expires: IntGauge) -> Reload {
-    Box::new(move |was_bad| {
-        // Only one error is logged at a time: the next one follows when that is corrected.
-        let material = read_tls(&files).map_err(|mut bad| bad.swap_remove(0))?;
-        if was_bad || !tls.has(&material) {
-            let material = Arc::new(material);
-            tls.replace(material.clone());
-            expires.set(expiry(&material));
-            // Log this last: when the line appears, the new files are in force.
-            say("the files for TLS were read anew", &material);
-        }
-        Ok(())
-    })
+    // Only one error is logged at a time: the next one follows when that is corrected.
+    let read = move || read_tls(&files).map(Arc::new).map_err(|mut bad| bad.swap_remove(0));
+    let active = tls.clone();
+    let watch = FileWatch::new(paths, material, is_bad, read, move |material| {
+        active.replace(material.clone());
+        expires.set(expiry(material));
+        // Log this last: when the line appears, the new files are in force.
+        say("the files for TLS were read anew", material);
+    });
+    (tls, JoinSet::from_iter([watch.run()]))
 }
 
 fn expiry(material: &TlsMaterial) -> i64 {

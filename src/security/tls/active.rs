@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 
@@ -11,16 +10,9 @@ use super::{CertifiedIdentity, TlsMaterial};
 
 /// The TLS configuration of a node. Cheap to clone: all clones share it.
 #[derive(Clone, Debug)]
-pub struct ActiveTls(Arc<ActiveTlsInner>);
+pub struct ActiveTls(watch::Sender<ActiveConfigs>);
 
-#[derive(Debug)]
-struct ActiveTlsInner {
-    state: ArcSwap<ActiveConfigs>,
-    /// Notifies of each replacement.
-    replaced: watch::Sender<()>,
-}
-
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ActiveConfigs {
     material: Arc<TlsMaterial>,
     clients: Option<Arc<ServerConfig>>,
@@ -49,20 +41,11 @@ impl Default for ActiveTls {
 
 impl ActiveTls {
     pub fn new(material: Arc<TlsMaterial>) -> Self {
-        Self(Arc::new(ActiveTlsInner {
-            state: ArcSwap::from_pointee(ActiveConfigs::new(material)),
-            replaced: watch::channel(()).0,
-        }))
+        Self(watch::Sender::new(ActiveConfigs::new(material)))
     }
 
     pub fn replace(&self, material: Arc<TlsMaterial>) {
-        self.0.state.store(Arc::new(ActiveConfigs::new(material)));
-        self.0.replaced.send_replace(());
-    }
-
-    /// Whether this material is in force.
-    pub fn has(&self, material: &TlsMaterial) -> bool {
-        *self.0.state.load().material == *material
+        self.0.send_replace(ActiveConfigs::new(material));
     }
 
     /// Returns the acceptor for a port that clients use; `None` if the port does not speak TLS. A node that has a
@@ -77,13 +60,13 @@ impl ActiveTls {
     }
 
     fn acceptor(&self, of_peers: bool) -> Option<Acceptor> {
-        self.0.state.load().clients.as_ref()?;
+        self.0.borrow().clients.as_ref()?;
         Some(Acceptor { tls: self.clone(), of_peers })
     }
 
     /// Returns the configuration for calls to peers. After a replacement, it is a different allocation.
     pub fn calls(&self) -> Arc<ClientConfig> {
-        self.0.state.load().calls.clone()
+        self.0.borrow().calls.clone()
     }
 }
 
@@ -95,16 +78,15 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// Returns the configuration for the next connection. If it demands client certificates, also returns a receiver
-    /// that is notified at the next replacement: the connection should then end soon, since its certificate was checked
-    /// by the old authorities.
-    pub fn begin(&self) -> (Arc<ServerConfig>, Option<watch::Receiver<()>>) {
-        // Subscribe before loading the state: a replacement in between is then noticed twice, rather than not at all.
-        let replaced = self.tls.0.replaced.subscribe();
-        let state = self.tls.0.state.load();
+    /// Returns the configuration for the next connection, and a future that completes when the connection should end.
+    /// That happens if the client's certificate was checked against authorities that have been replaced since.
+    pub fn begin(&self) -> (Arc<ServerConfig>, impl Future<Output = ()> + use<>) {
+        let mut replaced = self.tls.0.subscribe();
+        let state = replaced.borrow_and_update().clone();
         let config = if self.of_peers { &state.peers } else { &state.clients };
         let config = config.clone().expect("a certificate stays");
         let asks = self.of_peers && state.material.authorities.is_some();
-        (config, asks.then_some(replaced))
+        // An error means that the sender is gone, because the node is stopping.
+        (config, async move { if asks { drop(replaced.changed().await) } else { std::future::pending().await } })
     }
 }

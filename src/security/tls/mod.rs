@@ -45,20 +45,13 @@ pub struct CertifiedIdentity {
     key: PrivateKeyDer<'static>,
 }
 
-/// The file of an identity that an error is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IdentityFile {
-    Certificate,
-    Key,
-}
-
 impl CertifiedIdentity {
     /// Parses two files in PEM. Returns the errors of both files, not only the first.
-    pub fn parse(certificate: &[u8], key: &[u8]) -> Result<Self, Vec<(IdentityFile, InvalidTlsFile)>> {
-        let chain = certificates(certificate).map_err(|why| (IdentityFile::Certificate, why));
+    pub fn parse(certificate: &[u8], key: &[u8]) -> Result<Self, Vec<InvalidTlsFile>> {
+        let chain = certificates(certificate);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
-            pem::Error::NoItemsFound => (IdentityFile::Key, InvalidTlsFile::NoKey),
-            other => (IdentityFile::Key, InvalidTlsFile::BadKey(of_pem(&other).to_owned())),
+            pem::Error::NoItemsFound => InvalidTlsFile::NoKey,
+            other => InvalidTlsFile::BadKey(of_pem(&other).to_owned()),
         });
         let (chain, key) = match (chain, key) {
             (Ok(chain), Ok(key)) => (chain, key),
@@ -67,11 +60,9 @@ impl CertifiedIdentity {
         let identity = Self { chain, key };
         match configs::check(&identity) {
             Ok(()) => Ok(identity),
-            Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-                Err(vec![(IdentityFile::Key, InvalidTlsFile::OtherKey)])
-            }
-            Err(Error::InvalidCertificate(why)) => Err(vec![(IdentityFile::Certificate, bad_certificate(&why))]),
-            Err(other) => Err(vec![(IdentityFile::Key, InvalidTlsFile::BadKey(other.to_string()))]),
+            Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(vec![InvalidTlsFile::OtherKey]),
+            Err(Error::InvalidCertificate(why)) => Err(vec![bad_certificate(&why)]),
+            Err(other) => Err(vec![InvalidTlsFile::BadKey(other.to_string())]),
         }
     }
 
@@ -156,10 +147,7 @@ impl TlsMaterial {
     /// Describes what will not work, or not for long, although the files are valid. `now` is in seconds since 1970.
     pub fn warnings(&self, now: i64) -> Vec<String> {
         let Some(identity) = &self.identity else { return Vec::new() };
-        let mut warnings = Vec::new();
-        if let Some(validity) = self.validity() {
-            warnings.extend(validity.warning(now));
-        }
+        let mut warnings = Vec::from_iter(self.validity().and_then(|validity| validity.warning(now)));
         if let Some(authorities) = &self.authorities
             && let Err(error) = configs::check_as_peer(identity, authorities, now)
             && !is_of_time(&error)
