@@ -54,7 +54,7 @@ pub struct ListenOptions {
     pub max_head_bytes: usize,
     /// How long a client may read nothing, or next to nothing, of an answer. Longer than a watch waits for a slow
     /// client, so that the watch can still tell the client why it ends.
-    pub take_timeout: Duration,
+    pub write_timeout: Duration,
     /// How long requests under way may take to finish after the listener stops.
     pub stop_grace: Duration,
     /// The threads that serve the connections; without them, the runtime that calls [`serve`].
@@ -73,7 +73,7 @@ impl Default for ListenOptions {
             idle_timeout: Duration::from_secs(120),
             handshake_timeout: Duration::from_secs(30),
             max_head_bytes: 64 * 1024,
-            take_timeout: Duration::from_secs(60),
+            write_timeout: Duration::from_secs(60),
             stop_grace: Duration::from_secs(3),
             workers: None,
             only_local: None,
@@ -194,19 +194,19 @@ impl HttpServer {
         }
         // Answers are written in one piece. With Nagle's algorithm, the last part could wait for an acknowledgement.
         let _ = stream.set_nodelay(true);
-        let patience = self.options.take_timeout;
+        let write_timeout = self.options.write_timeout;
         let Some(acceptor) = &self.options.tls else {
-            return self.serve(WriteDeadline::new(stream, patience), pending()).await;
+            return self.serve(WriteDeadline::new(stream, write_timeout), pending()).await;
         };
         let (config, replaced) = acceptor.begin();
-        let begun = tokio::select! {
-            begun = tls::begin(stream, config, patience, self.options.handshake_timeout) => begun,
+        let handshake = tokio::select! {
+            handshake = tls::begin(stream, config, write_timeout, self.options.handshake_timeout) => handshake,
             _ = self.stopping.wait_for(|stop| *stop) => return,
         };
-        match begun {
+        match handshake {
             AcceptedStream::Tls(stream) => self.serve(stream, replaced).await,
-            AcceptedStream::NoTls => self.options.metrics.no_tls.inc(),
-            AcceptedStream::Nothing => {}
+            AcceptedStream::HandshakeFailed => self.options.metrics.tls_failures.inc(),
+            AcceptedStream::Closed => {}
         }
     }
 
@@ -231,9 +231,9 @@ impl HttpServer {
             }
         };
         let stream = connection.into_parts().io.into_inner();
-        if stream.taken().is_stuck {
+        if stream.transport().is_stuck {
             // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
-            let _ = stream.taken().stream.set_zero_linger();
+            let _ = stream.transport().stream.set_zero_linger();
         } else {
             linger(stream).await;
         }
@@ -242,11 +242,11 @@ impl HttpServer {
 
 /// A connection that requests arrive on, with or without TLS.
 trait Connection: AsyncRead + AsyncWrite + Unpin {
-    fn taken(&self) -> &WriteDeadline;
+    fn transport(&self) -> &WriteDeadline;
 }
 
 impl Connection for WriteDeadline {
-    fn taken(&self) -> &Self {
+    fn transport(&self) -> &Self {
         self
     }
 }

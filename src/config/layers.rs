@@ -19,7 +19,7 @@ const FILE_VARIABLE: &str = "CAUSEWAY_CONFIG";
 
 /// Variables with the same prefix for commands, for `deploy/` and for tests. A node ignores them, so that it can start
 /// from a shell that exports them.
-const FOR_OTHERS: &[&str] = &[
+const IGNORED_VARIABLES: &[&str] = &[
     "CAUSEWAY_EDGE_NETWORK",
     "CAUSEWAY_IMAGE",
     "CAUSEWAY_IMAGES",
@@ -366,17 +366,17 @@ fn environment(
         let is_ours = |name: &&str| {
             name.starts_with(PREFIX)
                 && *name != FILE_VARIABLE
-                && !FOR_OTHERS.contains(name)
+                && !IGNORED_VARIABLES.contains(name)
                 && !services.iter().any(|service| is_service_link(name, service))
         };
         let Some(name) = name.to_str().filter(is_ours) else { continue };
         match value.to_str() {
             Some(text) => {
-                let meant = without_wrapping(name, text);
-                if meant != text {
-                    warnings.push(format!("{name} is {text:?}: taken as '{meant}'"));
+                let trimmed = without_wrapping(name, text);
+                if trimmed != text {
+                    warnings.push(format!("{name} is {text:?}: taken as '{trimmed}'"));
                 }
-                texts.insert(name.to_owned(), meant.to_owned());
+                texts.insert(name.to_owned(), trimmed.to_owned());
             }
             None => problems.push(ConfigProblem::Invalid {
                 name: name.to_owned(),

@@ -10,7 +10,7 @@ use super::{PeerListen, tls};
 use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::{self, SecretsError};
 
-const WAYS_OUT: &str = "an address of this machine alone, such as 127.0.0.1:8000, or that CAUSEWAY_SECRET_FILE is set (for clients on a port of their own, \
+const EXPECTED_PROTECTION: &str = "an address of this machine alone, such as 127.0.0.1:8000, or that CAUSEWAY_SECRET_FILE is set (for clients on a port of their own, \
      CAUSEWAY_TOKENS_FILE will do), or that peers have a port of their own and show certificates there (CAUSEWAY_TLS_CERT_FILE and \
      CAUSEWAY_TLS_CA_FILE), or CAUSEWAY_INSECURE=1: without a secret, whoever can connect there can do everything";
 
@@ -60,9 +60,9 @@ impl Protection {
     ) {
         // Peers have no tokens, so tokens protect a listener only if it serves no peers.
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
-        let is_protected = self.secrets.is_some() || (tls::asks(tls) && only_clients);
-        let asks_clients = is_protected || (self.tokens.is_some() && only_clients);
-        let clients = listen.filter(|listen| !asks_clients && !is_local(*listen)).map(|listen| listen.to_string());
+        let is_protected = self.secrets.is_some() || (tls::requires_peer_certificates(tls) && only_clients);
+        let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);
+        let clients = listen.filter(|listen| !clients_allowed && !is_local(*listen)).map(|listen| listen.to_string());
         let peers = peers.filter(|listen| !is_protected && !are_local(listen)).map(PeerListen::to_string);
         for (key, address) in [("listen", clients), ("peer_listen", peers)] {
             let Some(address) = address else { continue };
@@ -70,7 +70,7 @@ impl Protection {
                 let warning = "whoever can connect there can read and write everything, and can be taken for a peer";
                 values.warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
             } else {
-                values.invalid::<()>(key, WAYS_OUT);
+                values.invalid::<()>(key, EXPECTED_PROTECTION);
             }
         }
     }

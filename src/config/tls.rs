@@ -43,6 +43,6 @@ fn expected(role: Role) -> (&'static str, &'static str) {
 }
 
 /// Whether a listener that serves only peers requires certificates from them.
-pub(super) fn asks((files, _): &TlsSettings) -> bool {
+pub(super) fn requires_peer_certificates((files, _): &TlsSettings) -> bool {
     files.identity.is_some() && files.authorities.is_some()
 }

@@ -49,13 +49,13 @@ impl LocalFilter {
         let Ok(local) = stream.local_addr().map(|address| address.ip().to_canonical()) else { return false };
         match self {
             Self::Subnet(subnet) => subnet.contains(&local),
-            Self::Name(filter) => filter.holds(local).await,
+            Self::Name(filter) => filter.resolves_to(local).await,
         }
     }
 }
 
 impl NameFilter {
-    async fn holds(&self, local: IpAddr) -> bool {
+    async fn resolves_to(&self, local: IpAddr) -> bool {
         let mut cache = self.cache.lock().await;
         if cache.addresses.contains(&local) {
             return true;

@@ -9,7 +9,7 @@ use prometheus::{
 pub struct ListenerMetrics {
     pub(super) open: IntGauge,
     pub(super) refused: IntCounter,
-    pub(super) no_tls: IntCounter,
+    pub(super) tls_failures: IntCounter,
 }
 
 impl Default for ListenerMetrics {
@@ -25,11 +25,11 @@ impl ListenerMetrics {
         let opts = |name, help| opts!(name, help).const_label("listener", listener);
         let open = opts("causeway_connections", "Open connections.");
         let refused = opts("causeway_connections_refused_total", "Connections refused at CAUSEWAY_MAX_CONNECTIONS.");
-        let no_tls = opts("causeway_tls_failures_total", "Failed TLS handshakes.");
+        let tls_failures = opts("causeway_tls_failures_total", "Failed TLS handshakes.");
         Self {
             open: register_int_gauge_with_registry!(open, registry).expect(UNIQUE),
             refused: register_int_counter_with_registry!(refused, registry).expect(UNIQUE),
-            no_tls: register_int_counter_with_registry!(no_tls, registry).expect(UNIQUE),
+            tls_failures: register_int_counter_with_registry!(tls_failures, registry).expect(UNIQUE),
         }
     }
 

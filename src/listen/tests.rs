@@ -108,7 +108,7 @@ async fn a_stop_ends_though_a_request_does_not() {
 #[tokio::test]
 async fn a_connection_that_takes_nothing_of_its_answer_is_closed() {
     let options =
-        ListenOptions { take_timeout: Duration::from_millis(100), max_connections: 1, ..ListenOptions::default() };
+        ListenOptions { write_timeout: Duration::from_millis(100), max_connections: 1, ..ListenOptions::default() };
     let listening = listening(options).await;
     let mut stuck = TcpStream::connect(listening.address).await.unwrap();
     stuck.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
@@ -125,9 +125,9 @@ async fn a_connection_that_takes_nothing_of_its_answer_is_closed() {
 /// A client that keeps reading gets the whole answer, even if that takes longer than the client may pause.
 #[tokio::test]
 async fn a_connection_that_takes_its_answer_slowly_is_served() {
-    let take_timeout = Duration::from_secs(2);
+    let write_timeout = Duration::from_secs(2);
     let began = Instant::now();
-    let options = ListenOptions { take_timeout, ..ListenOptions::default() };
+    let options = ListenOptions { write_timeout, ..ListenOptions::default() };
     let listening = listening(options).await;
     let mut slow = TcpStream::connect(listening.address).await.unwrap();
     slow.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
@@ -140,7 +140,7 @@ async fn a_connection_that_takes_its_answer_slowly_is_served() {
         sleep(Duration::from_millis(40)).await;
     }
     assert!(taken > 64 << 20, "{taken}");
-    assert!(began.elapsed() > take_timeout);
+    assert!(began.elapsed() > write_timeout);
 }
 
 #[tokio::test]

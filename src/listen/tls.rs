@@ -17,7 +17,7 @@ use super::{Connection, linger};
 const HANDSHAKE: u8 = 0x16;
 
 impl Connection for Box<TlsStream<WriteDeadline>> {
-    fn taken(&self) -> &WriteDeadline {
+    fn transport(&self) -> &WriteDeadline {
         self.get_ref().0
     }
 }
@@ -26,37 +26,37 @@ impl Connection for Box<TlsStream<WriteDeadline>> {
 pub(super) enum AcceptedStream {
     Tls(Box<TlsStream<WriteDeadline>>),
     /// The handshake failed. If possible, the client was told why. The connection is closed.
-    NoTls,
+    HandshakeFailed,
     /// The client closed the connection without sending anything, as port checks do.
-    Nothing,
+    Closed,
 }
 
-/// Performs the handshake, which may take `within`. `patience` is that of [`WriteDeadline`].
+/// Performs the handshake, which may take `within`. `write_timeout` is that of [`WriteDeadline`].
 pub(super) async fn begin(
     stream: TcpStream,
     config: Arc<ServerConfig>,
-    patience: Duration,
+    write_timeout: Duration,
     within: Duration,
 ) -> AcceptedStream {
-    let begun = async {
+    let handshake = async {
         let mut first = [0];
         if matches!(stream.peek(&mut first).await, Ok(0) | Err(_)) {
-            return AcceptedStream::Nothing;
+            return AcceptedStream::Closed;
         }
         if first[0] != HANDSHAKE {
             refuse(stream, &TLS_NEEDED).await;
-            return AcceptedStream::NoTls;
+            return AcceptedStream::HandshakeFailed;
         }
         // The deadline must be below TLS, where it sees all bytes that are sent.
-        let stream = WriteDeadline::new(stream, patience);
+        let stream = WriteDeadline::new(stream, write_timeout);
         match TlsAcceptor::from(config).accept(stream).into_fallible().await {
             Ok(stream) => AcceptedStream::Tls(Box::new(stream)),
             Err((_, stream)) => {
                 // rustls's alert with the reason is on its way.
                 linger(stream).await;
-                AcceptedStream::NoTls
+                AcceptedStream::HandshakeFailed
             }
         }
     };
-    timeout(within, begun).await.unwrap_or(AcceptedStream::NoTls)
+    timeout(within, handshake).await.unwrap_or(AcceptedStream::HandshakeFailed)
 }

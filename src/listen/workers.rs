@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 /// How many I/O events a thread takes from the kernel at a time. If there are more connections than it can keep up
 /// with, a thread that takes all events looks at every connection before it gives the first answer. With this limit,
 /// new events wait behind answers, not before them.
-const A_FEW: usize = 32;
+const EVENTS_PER_TICK: usize = 32;
 
 /// The threads. When this is dropped, they end, and so do all tasks on them.
 #[derive(Debug)]
@@ -32,9 +32,12 @@ struct Worker {
 }
 
 impl Workers {
-    /// Starts this many threads, but at least one. Each also runs a task `beside` the connections.
-    pub fn start<F: Future<Output = ()> + Send + 'static>(count: usize, beside: impl Fn() -> F) -> io::Result<Self> {
-        let worker = |index| Worker::start(&format!("serve-{index}"), beside());
+    /// Starts this many threads, but at least one. Each also runs a task `background` the connections.
+    pub fn start<F: Future<Output = ()> + Send + 'static>(
+        count: usize,
+        background: impl Fn() -> F,
+    ) -> io::Result<Self> {
+        let worker = |index| Worker::start(&format!("serve-{index}"), background());
         let workers = (0..count.max(1)).map(worker).collect::<Result<_, _>>()?;
         Ok(Self { workers, next: AtomicUsize::new(0) })
     }
@@ -51,11 +54,11 @@ impl Workers {
 }
 
 impl Worker {
-    fn start(name: &str, beside: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+    fn start(name: &str, background: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
         let runtime = Builder::new_current_thread()
             .enable_all()
-            .max_io_events_per_tick(A_FEW)
-            .event_interval(A_FEW as u32)
+            .max_io_events_per_tick(EVENTS_PER_TICK)
+            .event_interval(EVENTS_PER_TICK as u32)
             .build()?;
         let handle = runtime.handle().clone();
         let (alive, ended) = oneshot::channel::<()>();
@@ -65,7 +68,7 @@ impl Worker {
                 tokio::select! {
                     // Nothing is ever sent: this ends when the sender is dropped.
                     _ = ended => {}
-                    () = async { beside.await; pending().await } => {}
+                    () = async { background.await; pending().await } => {}
                 }
             });
             runtime.shutdown_background();

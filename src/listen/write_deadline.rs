@@ -1,6 +1,6 @@
 //! Limits how slowly a client may read its answers, since unread bytes hold memory here and in the kernel.
 //!
-//! When a write has to wait, a deadline begins: [`LEAST_BYTES`] must be sent before it, and again before the next one,
+//! When a write has to wait, a deadline begins: [`MIN_PROGRESS_BYTES`] must be sent before it, and again before the next one,
 //! until everything is written. Must not cost anything while writes don't wait.
 
 use std::io::{self, IoSlice};
@@ -13,12 +13,12 @@ use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 /// How much must be sent before a deadline. The kernel reports room only when there is much of it.
-const LEAST_BYTES: usize = 64 * 1024;
+const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// A connection whose writes fail when they make too little progress.
 pub(super) struct WriteDeadline {
     pub(super) stream: TcpStream,
-    patience: Duration,
+    write_timeout: Duration,
     waiting: Option<StalledWrite>,
     /// Whether a write failed because the client read too little.
     pub(super) is_stuck: bool,
@@ -28,12 +28,12 @@ pub(super) struct WriteDeadline {
 struct StalledWrite {
     deadline: Pin<Box<Sleep>>,
     /// Bytes that were sent since then.
-    taken: usize,
+    sent: usize,
 }
 
 impl WriteDeadline {
-    pub(super) fn new(stream: TcpStream, patience: Duration) -> Self {
-        Self { stream, patience, waiting: None, is_stuck: false }
+    pub(super) fn new(stream: TcpStream, write_timeout: Duration) -> Self {
+        Self { stream, write_timeout, waiting: None, is_stuck: false }
     }
 
     fn after_write(&mut self, context: &mut Context<'_>, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -41,14 +41,14 @@ impl WriteDeadline {
             Poll::Ready(outcome) => {
                 let bytes = outcome.as_ref().map_or(0, |bytes| *bytes);
                 self.waiting.take_if(|waiting| {
-                    waiting.taken += bytes;
-                    waiting.taken >= LEAST_BYTES
+                    waiting.sent += bytes;
+                    waiting.sent >= MIN_PROGRESS_BYTES
                 });
                 wrote
             }
             Poll::Pending => {
-                let patience = self.patience;
-                let new = || StalledWrite { deadline: Box::pin(sleep(patience)), taken: 0 };
+                let write_timeout = self.write_timeout;
+                let new = || StalledWrite { deadline: Box::pin(sleep(write_timeout)), sent: 0 };
                 let waiting = self.waiting.get_or_insert_with(new);
                 if waiting.deadline.as_mut().poll(context).is_pending() {
                     return Poll::Pending;

@@ -130,43 +130,43 @@ type WasInvalid = bool;
 /// Watches files that belong together, and keeps the node up to date with them.
 struct FileWatch {
     paths: Vec<PathBuf>,
-    take: Reload,
+    reload: Reload,
     /// The state of the files when they were last read, and when they were last checked.
     read: Vec<FileStamp>,
     seen: Vec<FileStamp>,
-    is_bad: IntGauge,
+    invalid_gauge: IntGauge,
     /// The last error that was logged, while a file is invalid.
-    told: Option<String>,
+    logged_error: Option<String>,
 }
 
 /// Returns the keys of a node. They come from the secrets that its file had at the start, and change with the file
 /// until the returned set is dropped.
 pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registry) -> (SharedKeyring, JoinSet<()>) {
-    let is_bad = is_bad("causeway_secret_file_bad", "the cluster's secrets", registry);
+    let invalid_gauge = invalid_gauge("causeway_secret_file_bad", "the cluster's secrets", registry);
     let Some((path, secrets)) = file else { return (SharedKeyring::default(), JoinSet::new()) };
     let keyring = Keyring::new(&secrets, cluster);
-    say("this cluster has secrets", &keyring);
+    log_keys("this cluster has secrets", &keyring);
     let keys = SharedKeyring::new(keyring);
-    let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, is_bad);
+    let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, invalid_gauge);
     (keys, JoinSet::from_iter([watch.run()]))
 }
 
 /// Returns which clients a node admits. The tokens change with their file, as in [`start`].
 pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (ClientAccess, JoinSet<()>) {
-    let is_bad = is_bad("causeway_tokens_file_bad", "the tokens of clients", registry);
+    let invalid_gauge = invalid_gauge("causeway_tokens_file_bad", "the tokens of clients", registry);
     let Some((path, tokens)) = file else { return (ClientAccess::default(), JoinSet::new()) };
-    say_tokens("clients need a token", &tokens);
+    log_tokens("clients need a token", &tokens);
     let clients = ClientAccess::with(tokens.clone());
     let (paths, active) = (vec![path.clone()], clients.clone());
     let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
-    let watch = FileWatch::new(paths, tokens, is_bad, read, move |tokens| {
-        say_tokens("the tokens of clients were read anew", tokens);
+    let watch = FileWatch::new(paths, tokens, invalid_gauge, read, move |tokens| {
+        log_tokens("the tokens of clients were read anew", tokens);
         active.replace(tokens.clone());
     });
     (clients, JoinSet::from_iter([watch.run()]))
 }
 
-fn is_bad(name: &str, what: &str, registry: &Registry) -> IntGauge {
+fn invalid_gauge(name: &str, what: &str, registry: &Registry) -> IntGauge {
     gauge(name, &format!("1 while the file with {what} can't be used, and what it had before is in force."), registry)
 }
 
@@ -181,28 +181,34 @@ impl FileWatch {
     fn new<T: PartialEq + Send + 'static>(
         paths: Vec<PathBuf>,
         mut current: T,
-        is_bad: IntGauge,
+        invalid_gauge: IntGauge,
         read: impl Fn() -> Result<T, InvalidFile> + Send + 'static,
         apply: impl Fn(&T) + Send + 'static,
     ) -> Self {
-        let take: Reload = Box::new(move |was_bad| {
+        let reload: Reload = Box::new(move |was_invalid| {
             let content = read()?;
-            if was_bad || content != current {
+            if was_invalid || content != current {
                 apply(&content);
                 current = content;
             }
             Ok(())
         });
-        Self { paths, take, read: Vec::new(), seen: Vec::new(), is_bad, told: None }
+        Self { paths, reload, read: Vec::new(), seen: Vec::new(), invalid_gauge, logged_error: None }
     }
 
     /// Watches a file with secrets. `keys` were derived from `current`.
-    fn of_secrets(path: PathBuf, cluster: &str, keys: SharedKeyring, current: Secrets, is_bad: IntGauge) -> Self {
+    fn of_secrets(
+        path: PathBuf,
+        cluster: &str,
+        keys: SharedKeyring,
+        current: Secrets,
+        invalid_gauge: IntGauge,
+    ) -> Self {
         let (paths, cluster) = (vec![path.clone()], cluster.to_owned());
         let read = move || read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why));
-        Self::new(paths, current, is_bad, read, move |secrets| {
+        Self::new(paths, current, invalid_gauge, read, move |secrets| {
             let keyring = Keyring::new(secrets, &cluster);
-            say("the cluster's secrets were read anew", &keyring);
+            log_keys("the cluster's secrets were read anew", &keyring);
             keys.replace(keyring);
         })
     }
@@ -214,51 +220,51 @@ impl FileWatch {
         loop {
             ticks.tick().await;
             // The file may be on a network file system that hangs.
-            let looked = spawn_blocking(move || {
-                self.look();
+            let checked = spawn_blocking(move || {
+                self.check();
                 self
             });
             // An error means that the check panicked, or that the runtime is shutting down.
-            let Ok(watch) = looked.await else { return };
+            let Ok(watch) = checked.await else { return };
             self = watch;
         }
     }
 
     /// Reads changed files, once two checks in a row have seen them in the same state.
-    fn look(&mut self) {
+    fn check(&mut self) {
         let now: Vec<FileStamp> = self.paths.iter().map(|path| stamp(path)).collect();
         if now == self.read || now != std::mem::replace(&mut self.seen, now.clone()) {
             return;
         }
         self.read = now;
-        let taken = (self.take)(self.is_bad.get() == 1);
-        self.is_bad.set(taken.is_err().into());
-        let Err(bad) = taken else {
-            self.told = None;
+        let reloaded = (self.reload)(self.invalid_gauge.get() == 1);
+        self.invalid_gauge.set(reloaded.is_err().into());
+        let Err(invalid) = reloaded else {
+            self.logged_error = None;
             return;
         };
-        if matches!(bad.why, SecretsError::Io(_)) {
+        if matches!(invalid.why, SecretsError::Io(_)) {
             // The cause may pass without a change to the file (too many open files, a network file system that was
             // away), so try again at the next check.
             self.read.clear();
         }
-        let (path, error) = (bad.path.display(), &bad.why);
-        let said = bad.to_string();
-        if self.told.as_ref() != Some(&said) {
-            tracing::error!(%path, %error, "the file with {} {error}: those of before stay in force", bad.role);
-            self.told = Some(said);
+        let (path, error) = (invalid.path.display(), &invalid.why);
+        let message = invalid.to_string();
+        if self.logged_error.as_ref() != Some(&message) {
+            tracing::error!(%path, %error, "the file with {} {error}: those of before stay in force", invalid.role);
+            self.logged_error = Some(message);
         }
     }
 }
 
 /// Logs the names of the tokens in force.
-fn say_tokens(what: &str, tokens: &Tokens) {
+fn log_tokens(what: &str, tokens: &Tokens) {
     let names = tokens.names().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(",");
     tracing::info!(names, "{what}: there are those of {names}");
 }
 
 /// Logs the names of the keys in force.
-fn say(what: &str, keyring: &Keyring) {
+fn log_keys(what: &str, keyring: &Keyring) {
     let keys = keyring.ids().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
     let signing = keyring.signing_id().map_or_else(|| "none".to_owned(), |id| id.to_string());
     tracing::info!(keys, signing, "{what}: this node signs with {signing} and accepts {keys}");
@@ -284,8 +290,8 @@ mod tests {
     fn watch(path: &Path) -> (FileWatch, SharedKeyring) {
         let secrets = read(path).unwrap();
         let keys = SharedKeyring::new(Keyring::new(&secrets, "c"));
-        let is_bad = IntGauge::new("bad", "bad").unwrap();
-        (FileWatch::of_secrets(path.to_owned(), "c", keys.clone(), secrets, is_bad), keys)
+        let invalid_gauge = IntGauge::new("bad", "bad").unwrap();
+        (FileWatch::of_secrets(path.to_owned(), "c", keys.clone(), secrets, invalid_gauge), keys)
     }
 
     fn ids(keys: &SharedKeyring) -> Vec<String> {
@@ -299,31 +305,31 @@ mod tests {
         fs::write(&path, ONE).unwrap();
         let (mut watch, keys) = watch(&path);
         let first = ids(&keys);
-        watch.look();
-        watch.look();
+        watch.check();
+        watch.check();
         assert_eq!(ids(&keys), first);
 
         fs::write(&path, format!("{ONE}\n# the next one\n{TWO}\n")).unwrap();
-        watch.look();
+        watch.check();
         assert_eq!(ids(&keys), first, "it may still be being written");
-        watch.look();
+        watch.check();
         assert_eq!(ids(&keys).len(), 2);
         let both = ids(&keys);
 
-        for bad in ["", "short", &format!("{ONE}\n{ONE}")] {
-            fs::write(&path, bad).unwrap();
-            (0..3).for_each(|_| watch.look());
-            assert_eq!((ids(&keys), watch.is_bad.get()), (both.clone(), 1), "{bad}");
+        for invalid in ["", "short", &format!("{ONE}\n{ONE}")] {
+            fs::write(&path, invalid).unwrap();
+            (0..3).for_each(|_| watch.check());
+            assert_eq!((ids(&keys), watch.invalid_gauge.get()), (both.clone(), 1), "{invalid}");
         }
         fs::remove_file(&path).unwrap();
-        (0..3).for_each(|_| watch.look());
-        assert_eq!((ids(&keys), watch.is_bad.get()), (both.clone(), 1));
+        (0..3).for_each(|_| watch.check());
+        assert_eq!((ids(&keys), watch.invalid_gauge.get()), (both.clone(), 1));
 
         // Some tools replace a file instead of writing to it.
         fs::write(directory.path().join("new"), TWO).unwrap();
         fs::rename(directory.path().join("new"), &path).unwrap();
-        (0..2).for_each(|_| watch.look());
-        assert_eq!((ids(&keys), watch.is_bad.get()), (both[1..].to_vec(), 0));
+        (0..2).for_each(|_| watch.check());
+        assert_eq!((ids(&keys), watch.invalid_gauge.get()), (both[1..].to_vec(), 0));
     }
 
     #[test]
@@ -333,19 +339,19 @@ mod tests {
         fs::write(&path, ONE).unwrap();
         let (mut watch, keys) = watch(&path);
         // The read is repeated although the file does not change.
-        let (mut take, mut fails) = (std::mem::replace(&mut watch.take, Box::new(|_| Ok(()))), 2);
-        watch.take = Box::new(move |was_bad| match fails {
-            0 => take(was_bad),
+        let (mut reload, mut fails) = (std::mem::replace(&mut watch.reload, Box::new(|_| Ok(()))), 2);
+        watch.reload = Box::new(move |was_invalid| match fails {
+            0 => reload(was_invalid),
             _ => {
                 fails -= 1;
                 Err(InvalidFile::new(Role::Secrets, Path::new("it"), io::Error::other("too many open files")))
             }
         });
         fs::write(&path, TWO).unwrap();
-        (0..3).for_each(|_| watch.look());
-        assert_eq!(watch.is_bad.get(), 1);
-        watch.look();
-        assert_eq!((ids(&keys).len(), watch.is_bad.get()), (1, 0));
+        (0..3).for_each(|_| watch.check());
+        assert_eq!(watch.invalid_gauge.get(), 1);
+        watch.check();
+        assert_eq!((ids(&keys).len(), watch.invalid_gauge.get()), (1, 0));
         assert_eq!(ids(&keys), ids(&SharedKeyring::new(Keyring::new(&read(&path).unwrap(), "c"))));
     }
 
@@ -364,16 +370,16 @@ mod tests {
     fn what_can_not_be_used_is_said_without_showing_it() {
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("secrets");
-        let said = |bytes: &[u8]| {
+        let message = |bytes: &[u8]| {
             fs::write(&path, bytes).unwrap();
             read(&path).unwrap_err().to_string()
         };
-        assert_eq!(said(b"# nothing\n\n"), "has no secret");
-        assert_eq!(said(b"none\n"), "has no secret");
-        assert_eq!(said(b"\nhunter2\n"), "has a secret of 7 characters in line 2; at least 32 are needed");
-        assert_eq!(said(format!("{ONE}\n\n {ONE}\n").as_bytes()), "says the same in line 3 as in one before it");
-        assert_eq!(said(&vec![b'x'; 70 << 10]), "has more than 65536 bytes");
-        assert!(said(&[0xff; 40]).starts_with("is neither UTF-8 nor UTF-16"));
+        assert_eq!(message(b"# nothing\n\n"), "has no secret");
+        assert_eq!(message(b"none\n"), "has no secret");
+        assert_eq!(message(b"\nhunter2\n"), "has a secret of 7 characters in line 2; at least 32 are needed");
+        assert_eq!(message(format!("{ONE}\n\n {ONE}\n").as_bytes()), "says the same in line 3 as in one before it");
+        assert_eq!(message(&vec![b'x'; 70 << 10]), "has more than 65536 bytes");
+        assert!(message(&[0xff; 40]).starts_with("is neither UTF-8 nor UTF-16"));
         assert!(read(&directory.path().join("none")).unwrap_err().to_string().starts_with("can't be read: No such"));
     }
 }

@@ -90,7 +90,7 @@ async fn who_does_not_finish_a_handshake_keeps_others_out_for_a_while_only() {
 #[tokio::test]
 async fn a_connection_that_takes_nothing_of_its_answer_is_closed() {
     let options =
-        ListenOptions { take_timeout: Duration::from_millis(100), max_connections: 1, ..ListenOptions::default() };
+        ListenOptions { write_timeout: Duration::from_millis(100), max_connections: 1, ..ListenOptions::default() };
     let listening = listening(over_tls(options)).await;
     let mut stuck = connect(listening.address).await;
     stuck.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();

@@ -19,7 +19,7 @@ pub async fn watch(metrics: Arc<NodeMetrics>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        match clock.look(metrics.newest_reading(), wall_now()) {
+        match clock.check(metrics.newest_timestamp(), wall_now()) {
             Some(ClockChange::Behind { seconds }) => tracing::warn!(
                 seconds,
                 "this node's clock is {seconds} s behind its newest write; was it set back? Until it has caught up, all that \
@@ -43,7 +43,7 @@ enum ClockChange {
 }
 
 impl ClockWatch {
-    fn look(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
+    fn check(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
         let behind = newest.0.saturating_sub(now.0);
         // Writes of other nodes are never further ahead than this.
         let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS };
@@ -61,13 +61,13 @@ mod tests {
     #[test]
     fn a_clock_that_was_set_back_is_told_once_and_when_it_has_caught_up() {
         let mut clock = ClockWatch::default();
-        let mut look = |newest, now| clock.look(WallMs(newest), WallMs(now));
-        assert_eq!(look(0, 1_000), None, "nothing was written yet");
-        assert_eq!(look(61_000, 1_000), None, "another node's clock");
-        assert_eq!(look(86_401_000, 1_000), Some(ClockChange::Behind { seconds: 86_400 }));
-        assert_eq!(look(86_401_000, 2_000), None);
-        assert_eq!(look(86_401_000, 86_400_000), None);
-        assert_eq!(look(86_401_000, 86_401_000), Some(ClockChange::CaughtUp));
-        assert_eq!(look(86_402_000, 86_402_000), None);
+        let mut check = |newest, now| clock.check(WallMs(newest), WallMs(now));
+        assert_eq!(check(0, 1_000), None, "nothing was written yet");
+        assert_eq!(check(61_000, 1_000), None, "another node's clock");
+        assert_eq!(check(86_401_000, 1_000), Some(ClockChange::Behind { seconds: 86_400 }));
+        assert_eq!(check(86_401_000, 2_000), None);
+        assert_eq!(check(86_401_000, 86_400_000), None);
+        assert_eq!(check(86_401_000, 86_401_000), Some(ClockChange::CaughtUp));
+        assert_eq!(check(86_402_000, 86_402_000), None);
     }
 }

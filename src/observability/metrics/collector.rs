@@ -16,7 +16,7 @@ pub(super) struct NodeCollector {
     pub(super) handle: NodeHandle,
     pub(super) options: MetricsOptions,
     /// The timestamp of the newest op, in milliseconds.
-    pub(super) newest_reading: Arc<AtomicU64>,
+    pub(super) newest_timestamp: Arc<AtomicU64>,
     pub(super) started: WallMs,
 }
 
@@ -49,7 +49,7 @@ impl NodeCollector {
             scrape.gauge("causeway_twins", "Duplicate node ids that this node knows of.", &[("of", of)], ids as f64);
         }
         let incarnations = view.incarnations().into_values().max().unwrap_or(0) as f64;
-        let ahead = seconds_since(wall_now(), WallMs(self.newest_reading.load(Ordering::Relaxed)));
+        let ahead = seconds_since(wall_now(), WallMs(self.newest_timestamp.load(Ordering::Relaxed)));
         let unknown = view.unknown_members.len() as f64;
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
         gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);

@@ -74,7 +74,7 @@ pub struct NodeMetrics {
     commit_ops: Histogram,
     apply_seconds: Histogram,
     peers: Vec<PeerMetrics>,
-    newest_reading: Arc<AtomicU64>,
+    newest_timestamp: Arc<AtomicU64>,
     started: WallMs,
 }
 
@@ -118,20 +118,20 @@ impl NodeMetrics {
             commit_ops: histogram(registry, commit_ops, &COMMIT_OPS),
             apply_seconds: histogram(registry, apply_seconds, &REPLICATION_SECONDS),
             peers: options.peers.iter().map(|peer| PeerMetrics::register(registry, peer)).collect(),
-            newest_reading: Arc::default(),
+            newest_timestamp: Arc::default(),
             started: wall_now(),
         }
     }
 
     /// The newest clock reading of any op that became visible in this run.
-    fn newest_reading(&self) -> WallMs {
-        WallMs(self.newest_reading.load(Ordering::Relaxed))
+    fn newest_timestamp(&self) -> WallMs {
+        WallMs(self.newest_timestamp.load(Ordering::Relaxed))
     }
 
     /// Registers the metrics that are read from the node when Prometheus asks.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
-        let newest_reading = self.newest_reading.clone();
-        let collector = NodeCollector { handle, options, newest_reading, started: self.started };
+        let newest_timestamp = self.newest_timestamp.clone();
+        let collector = NodeCollector { handle, options, newest_timestamp, started: self.started };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }
@@ -148,13 +148,13 @@ fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometh
 
 impl Observer for NodeMetrics {
     fn visible(&self, visible: &Visible) {
-        let reading = visible.op.hlc.wall();
+        let timestamp = visible.op.hlc.wall();
         // Check first whether a write is needed: ops from other nodes rarely have the newest reading.
-        if self.newest_reading.load(Ordering::Relaxed) < reading.0 {
-            self.newest_reading.fetch_max(reading.0, Ordering::Relaxed);
+        if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
+            self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
         }
         if visible.from.is_some() {
-            self.apply_seconds.observe(seconds_since(reading, wall_now()));
+            self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }
     }
 

@@ -31,13 +31,13 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     // The count begins at 0, so refusals before the first check are included.
     let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
     let mut disk = DiskWatch { min_free: node.min_free_bytes(), is_low: false };
-    let mut room = SpaceWatch::default();
+    let mut reserve = DiskReserveWatch::default();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         for (limit, overload) in limits.iter().zip(&mut overloads) {
-            match overload.look((limit.refused)(), Instant::now()) {
+            match overload.check((limit.refused)(), Instant::now()) {
                 Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),
                 Some(LimitChange::Ended { refused, seconds }) => {
                     let what = limit.what;
@@ -50,11 +50,11 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
             }
         }
         // The disk may be on a network that hangs. Errors are reported by what needs the disk.
-        let asked = node.clone();
-        if let Ok(Ok(space)) = spawn_blocking(move || asked.disk_space()).await {
-            disk.look(space);
+        let handle = node.clone();
+        if let Ok(Ok(space)) = spawn_blocking(move || handle.disk_space()).await {
+            disk.check(space);
         }
-        room.look(node.has_room(), Instant::now());
+        reserve.check(node.has_room(), Instant::now());
     }
 }
 
@@ -72,7 +72,7 @@ enum LimitChange {
 }
 
 impl OverloadWatch {
-    fn look(&mut self, refused: u64, now: Instant) -> Option<LimitChange> {
+    fn check(&mut self, refused: u64, now: Instant) -> Option<LimitChange> {
         let before = std::mem::replace(&mut self.refused, refused);
         match &mut self.since {
             None if refused > before => {
@@ -102,7 +102,7 @@ struct DiskWatch {
 }
 
 impl DiskWatch {
-    fn look(&mut self, space: DiskSpace) {
+    fn check(&mut self, space: DiskSpace) {
         let free_mib = space.free >> 20;
         if !self.is_low && !is_free(space, LOW_PERCENT) {
             self.is_low = true;
@@ -132,14 +132,14 @@ fn is_free(space: DiskSpace, percent: u64) -> bool {
 
 /// Whether writes are refused because the disk has too little room for them.
 #[derive(Debug, Default)]
-struct SpaceWatch {
+struct DiskReserveWatch {
     /// When there was last too little room; `None` when that is over.
     refused: Option<Instant>,
 }
 
-impl SpaceWatch {
-    fn look(&mut self, room: Result<(), DiskReserveReached>, now: Instant) {
-        match (room, self.refused) {
+impl DiskReserveWatch {
+    fn check(&mut self, reserve: Result<(), DiskReserveReached>, now: Instant) {
+        match (reserve, self.refused) {
             (Err(DiskReserveReached { free, min_free }), refused) => {
                 if refused.is_none() {
                     tracing::warn!(
@@ -169,24 +169,24 @@ mod tests {
     fn an_overload_is_said_once_and_ends_when_it_was_quiet() {
         let start = Instant::now();
         let mut overload = OverloadWatch::default();
-        let mut look = |refused, seconds| overload.look(refused, start + Duration::from_secs(seconds));
-        assert_eq!(look(0, 0), None);
-        assert_eq!(look(1, 1), Some(LimitChange::Began));
-        assert_eq!(look(6, 2), None);
-        assert_eq!(look(6, 6), None);
-        assert_eq!(look(7, 7), None, "it goes on");
-        assert_eq!(look(7, 11), None);
-        assert_eq!(look(7, 12), Some(LimitChange::Ended { refused: 7, seconds: 6.0 }));
-        assert_eq!(look(7, 13), None);
-        assert_eq!(look(8, 14), Some(LimitChange::Began));
+        let mut check = |refused, seconds| overload.check(refused, start + Duration::from_secs(seconds));
+        assert_eq!(check(0, 0), None);
+        assert_eq!(check(1, 1), Some(LimitChange::Began));
+        assert_eq!(check(6, 2), None);
+        assert_eq!(check(6, 6), None);
+        assert_eq!(check(7, 7), None, "it goes on");
+        assert_eq!(check(7, 11), None);
+        assert_eq!(check(7, 12), Some(LimitChange::Ended { refused: 7, seconds: 6.0 }));
+        assert_eq!(check(7, 13), None);
+        assert_eq!(check(8, 14), Some(LimitChange::Began));
     }
 
     #[test]
     fn what_was_refused_before_the_first_look_counts() {
         let start = Instant::now();
         let mut overload = OverloadWatch::default();
-        assert_eq!(overload.look(2, start), Some(LimitChange::Began));
-        let ended = overload.look(2, start + QUIET);
+        assert_eq!(overload.check(2, start), Some(LimitChange::Began));
+        let ended = overload.check(2, start + QUIET);
         assert_eq!(ended, Some(LimitChange::Ended { refused: 2, seconds: 0.0 }));
     }
 }

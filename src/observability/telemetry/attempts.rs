@@ -77,7 +77,7 @@ impl FailedAttempts {
     }
 
     /// Decides whether the span of the last failed attempt is exported: the first after a success, then some.
-    pub(super) fn shows(&mut self, at: SystemTime) -> bool {
+    pub(super) fn should_export(&mut self, at: SystemTime) -> bool {
         let since = |before: Option<&SystemTime>| before.and_then(|before| at.duration_since(*before).ok());
         let is_full = self.shown.len() == MAX_FAILED_PUSHES_A_MINUTE;
         if self.first.len() > 1 && since(self.shown.back()).is_some_and(|since| since < FAILED_PUSH_INTERVAL)
@@ -99,8 +99,8 @@ impl FailedAttempts {
         let to = self.last.partition_point(|failed| failed.at <= end).max(from);
         let mut first: Vec<FailedAttempt> =
             earlier.filter(|failed| (start..=end).contains(&failed.at)).cloned().collect();
-        let room = MAX_SHOWN.saturating_sub(first.len());
-        let split = to.min(from + room);
+        let free_slots = MAX_SHOWN.saturating_sub(first.len());
+        let split = to.min(from + free_slots);
         first.extend(self.last.range(from..split).cloned());
         let tail = to.saturating_sub(MAX_SHOWN).max(split);
         let last: Vec<FailedAttempt> = self.last.range(tail..to).cloned().collect();

@@ -77,7 +77,7 @@ impl ExportHealth {
 #[derive(Debug)]
 pub(super) struct WatchedExporter<E> {
     pub(super) inner: E,
-    pub(super) delivery: Arc<ExportHealth>,
+    pub(super) health: Arc<ExportHealth>,
 }
 
 impl<E: SpanExporter> SpanExporter for WatchedExporter<E> {
@@ -88,7 +88,7 @@ impl<E: SpanExporter> SpanExporter for WatchedExporter<E> {
         }
         let spans = batch.len() as u64;
         let outcome = self.inner.export(batch).await;
-        self.delivery.note(spans, &outcome);
+        self.health.note(spans, &outcome);
         outcome
     }
 

@@ -34,7 +34,7 @@ pub fn subscriber<W>(
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let (filter, odd) = targets(filter);
+    let (filter, warnings) = targets(filter);
     let lines = lines::layer().with_writer(writer);
     let ansi = format == LogFormat::Pretty && std::io::stderr().is_terminal();
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {
@@ -53,7 +53,7 @@ where
         let layer = layer.with_tracked_inactivity(false).with_tracer(tracer);
         layer.with_filter(filter_fn(is_own_span).with_max_level_hint(LevelFilter::INFO))
     });
-    (Registry::default().with(lines).with(spans), odd)
+    (Registry::default().with(lines).with(spans), warnings)
 }
 
 /// Excludes the spans of libraries.
@@ -63,7 +63,7 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
 
 /// Parses a filter and describes its odd parts. If there are any, `info` applies where no other part does.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
-    let (mut targets, mut default, mut odd) = (Targets::new(), None, Vec::new());
+    let (mut targets, mut default, mut warnings) = (Targets::new(), None, Vec::new());
     for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         if let Ok(level) = part.parse::<LevelFilter>() {
             default = Some(level);
@@ -73,12 +73,12 @@ fn targets(filter: &str) -> (Targets, Vec<String>) {
         let (target, level) = part.split_once('=').unwrap_or((part, "trace"));
         let level = level.trim().parse::<LevelFilter>().ok().filter(|_| !target.contains('['));
         if level.is_none() || !part.contains('=') && !part.starts_with("causeway") {
-            odd.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
+            warnings.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
         }
         targets.extend(level.map(|level| (target.trim(), level)));
     }
-    let default = default.unwrap_or(if odd.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
-    (targets.with_default(default), odd)
+    let default = default.unwrap_or(if warnings.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
+    (targets.with_default(default), warnings)
 }
 
 /// Adds the ids of the current span to a line, under OpenTelemetry's names for logs.

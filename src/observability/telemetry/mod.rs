@@ -70,7 +70,7 @@ pub enum TelemetryError {
 
 /// The logs and traces of one node.
 pub struct Telemetry {
-    watcher: Arc<TelemetryObserver>,
+    observer: Arc<TelemetryObserver>,
     /// Spans lost because events came too fast, and because the collector did not accept them.
     lost: [IntCounter; 2],
     spans: Option<Pipeline>,
@@ -101,9 +101,9 @@ impl Telemetry {
             }
             started => started?,
         };
-        let (subscriber, odd) = subscriber(filter, format, std::io::stderr, telemetry.tracer());
+        let (subscriber, filter_warnings) = subscriber(filter, format, std::io::stderr, telemetry.tracer());
         subscriber.init();
-        warnings.extend(odd.iter().map(|part| format!("CAUSEWAY_LOG: {part}")));
+        warnings.extend(filter_warnings.iter().map(|part| format!("CAUSEWAY_LOG: {part}")));
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(telemetry)
     }
@@ -115,7 +115,7 @@ impl Telemetry {
             Some(traces) => Self::with_exporter(node, cluster, &traces, exporter::connect(&traces)?),
             None => {
                 let lost = ["overload", "collector"].map(lost);
-                Ok(Self { watcher: Arc::new(TelemetryObserver::new(node, None)), lost, spans: None })
+                Ok(Self { observer: Arc::new(TelemetryObserver::new(node, None)), lost, spans: None })
             }
         }
     }
@@ -127,17 +127,17 @@ impl Telemetry {
         exporter: impl SpanExporter + 'static,
     ) -> Result<Self, TelemetryError> {
         let lost = ["overload", "collector"].map(lost);
-        let delivery = Arc::new(ExportHealth { all_lost: lost[1].clone(), failing: false.into(), lost: 0.into() });
+        let health = Arc::new(ExportHealth { all_lost: lost[1].clone(), failing: false.into(), lost: 0.into() });
         let provider = provider(
             resource(node, cluster, traces),
             traces,
-            WatchedExporter { inner: exporter, delivery: delivery.clone() },
+            WatchedExporter { inner: exporter, health: health.clone() },
         );
         let tracer = provider.tracer(SCOPE);
-        let (worker, feed) =
-            SpanWorker::start(node, tracer, provider.clone(), delivery, traces.max_queue, lost[0].clone())?;
+        let (worker, span_queue) =
+            SpanWorker::start(node, tracer, provider.clone(), health, traces.max_queue, lost[0].clone())?;
         let spans = Some(Pipeline { provider, sampler: traces.sampler.clone(), worker });
-        Ok(Self { watcher: Arc::new(TelemetryObserver::new(node, Some(feed))), lost, spans })
+        Ok(Self { observer: Arc::new(TelemetryObserver::new(node, Some(span_queue))), lost, spans })
     }
 
     /// The tracer for `tracing` spans; `None` if there are no traces.
@@ -160,12 +160,12 @@ impl Telemetry {
 
     /// The observer for the node and its senders.
     pub fn observer(&self) -> Arc<dyn Observer> {
-        self.watcher.clone()
+        self.observer.clone()
     }
 
     /// Lets telemetry read the node's log, where it finds the ops that were written before a restart.
     pub fn attach(&self, handle: NodeHandle) {
-        self.watcher.attach(handle);
+        self.observer.attach(handle);
     }
 
     /// Exports what is left, for at most `timeout`. Returns `false` if something was not exported.

@@ -59,8 +59,8 @@ impl TelemetryObserver {
     }
 
     pub(super) fn attach(&self, handle: NodeHandle) {
-        if let Some(feed) = &self.spans {
-            feed.recorded.attach(handle);
+        if let Some(span_queue) = &self.spans {
+            span_queue.recorded.attach(handle);
         }
     }
 
@@ -88,19 +88,19 @@ impl TelemetryObserver {
 
 impl Observer for TelemetryObserver {
     fn visible(&self, visible: &Visible) {
-        let Some(feed) = &self.spans else { return };
+        let Some(span_queue) = &self.spans else { return };
         match (visible.from, SampledOp::of(&visible.op)) {
-            (None, _) => feed.recorded.note(&visible.op),
+            (None, _) => span_queue.recorded.note(&visible.op),
             (Some(from), Some(op)) => {
-                feed.send(SpanEvent::Applied { op, from, received: visible.received, at: SystemTime::now() });
+                span_queue.send(SpanEvent::Applied { op, from, received: visible.received, at: SystemTime::now() });
             }
             (Some(_), None) => {}
         }
     }
 
     fn acknowledged(&self, peer: NodeId, ops: &[OpRange], by_state: bool, _: &[(u64, Duration)]) {
-        let Some(feed) = &self.spans else { return };
-        feed.send(SpanEvent::Acknowledged { peer, ops: ops.to_vec(), by_state, at: SystemTime::now() });
+        let Some(span_queue) = &self.spans else { return };
+        span_queue.send(SpanEvent::Acknowledged { peer, ops: ops.to_vec(), by_state, at: SystemTime::now() });
     }
 
     fn peer(&self, link: LinkId, node: Option<NodeId>, change: PeerChange) {
@@ -146,7 +146,7 @@ impl Observer for TelemetryObserver {
     }
 
     fn trying(&self, peer: Option<NodeId>, address: &str, ops: &[OpRange]) -> Span {
-        let recorded = self.spans.as_ref().map(|feed| feed.recorded.first_of(ops)).unwrap_or_default();
+        let recorded = self.spans.as_ref().map(|span_queue| span_queue.recorded.first_of(ops)).unwrap_or_default();
         push(self.own, &peer.map_or_else(|| address.to_owned(), name), address, &recorded)
     }
 
@@ -154,8 +154,8 @@ impl Observer for TelemetryObserver {
         let _entered = attempt.span.enter();
         self.note_failure(attempt);
         self.note_removed(attempt);
-        if let Some(feed) = &self.spans {
-            feed.send(SpanEvent::Tried(Box::new(attempt.clone())));
+        if let Some(span_queue) = &self.spans {
+            span_queue.send(SpanEvent::Tried(Box::new(attempt.clone())));
         }
     }
 

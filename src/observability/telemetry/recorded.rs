@@ -28,17 +28,17 @@ impl SampledOp {
 }
 
 /// How many ops are remembered.
-const MAX_KEPT: usize = 16_384;
+const MAX_CACHED: usize = 16_384;
 
 /// How many ops are returned at a time: writes wait for this.
-const MAX_AT_ONCE: usize = 256;
+const MAX_BATCH: usize = 256;
 
 /// How many ops are read from the log at a time.
 const READ: BatchLimit = BatchLimit { ops: 256, bytes: 1 << 20 };
 
 /// How many ops of a push are searched for recorded ones, and how many of these its span names.
-const MAX_LOOKED_THROUGH: u64 = 256;
-const MAX_NAMED: usize = 33;
+const MAX_SEARCHED: u64 = 256;
+const MAX_LINKED: usize = 33;
 
 /// Finds recorded ops in memory, else in the log.
 #[derive(Default)]
@@ -59,19 +59,19 @@ impl RecordedOps {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner).note(op);
     }
 
-    /// Returns recorded ops from the start of these ranges, at most [`MAX_NAMED`].
+    /// Returns recorded ops from the start of these ranges, at most [`MAX_LINKED`].
     pub(super) fn first_of(&self, ranges: &[OpRange]) -> Vec<SampledOp> {
         let mut found = Vec::new();
-        let mut left = MAX_LOOKED_THROUGH;
+        let mut left = MAX_SEARCHED;
         for range in ranges {
             let range = OpRange { last: range.last.min(range.first + left - 1), ..*range };
             left -= range.count().min(left);
             found.extend(self.in_range(range));
-            if left == 0 || found.len() >= MAX_NAMED {
+            if left == 0 || found.len() >= MAX_LINKED {
                 break;
             }
         }
-        found.truncate(MAX_NAMED);
+        found.truncate(MAX_LINKED);
         found
     }
 
@@ -122,7 +122,7 @@ impl RecentOps {
             }
         }
         let Some(sampled) = SampledOp::of(op) else { return };
-        if self.sampled.len() == MAX_KEPT
+        if self.sampled.len() == MAX_CACHED
             && let (Some(oldest), Some(window)) = (self.sampled.pop_front(), &mut self.window)
         {
             window.first = oldest.dot.counter + 1;
@@ -142,10 +142,10 @@ impl RecentOps {
         }
         let last = range.last.min(window.last);
         let start = self.sampled.partition_point(|op| op.dot.counter < range.first);
-        let found = self.sampled.range(start..).take_while(|op| op.dot.counter <= last).take(MAX_AT_ONCE);
+        let found = self.sampled.range(start..).take_while(|op| op.dot.counter <= last).take(MAX_BATCH);
         let found: Vec<SampledOp> = found.copied().collect();
         let through = match found.last() {
-            Some(op) if found.len() == MAX_AT_ONCE => op.dot.counter,
+            Some(op) if found.len() == MAX_BATCH => op.dot.counter,
             _ => last,
         };
         Ok((found, through))

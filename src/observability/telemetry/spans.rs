@@ -38,14 +38,14 @@ impl Spans {
         &self,
         op: &SampledOp,
         peer: NodeId,
-        tries: &AttemptSummary,
+        attempts: &AttemptSummary,
         by_state: bool,
         at: SystemTime,
     ) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.peer", i64::from(peer.0)));
-        attributes.push(KeyValue::new("causeway.tries", tries.count as i64 + 1));
-        let mut events = events(tries);
+        attributes.push(KeyValue::new("causeway.tries", attempts.count as i64 + 1));
+        let mut events = events(attempts);
         events.extend(by_state.then(|| Event::new("state-transfer", at, Vec::new(), 0)));
         let span = SpanBuilder::from_name(format!("replicate {}", name(peer)))
             .with_kind(SpanKind::Producer)
@@ -111,14 +111,14 @@ fn context(trace: &TraceContext) -> SpanContext {
 }
 
 /// Returns the first and the last failed attempts, and the number of those in between.
-fn events(tries: &AttemptSummary) -> Vec<Event> {
-    let mut events: Vec<Event> = tries.first.iter().map(failed).collect();
-    let left_out = tries.count - (tries.first.len() + tries.last.len()) as u64;
-    if let (Some(before), true) = (tries.first.last(), left_out > 0) {
+fn events(attempts: &AttemptSummary) -> Vec<Event> {
+    let mut events: Vec<Event> = attempts.first.iter().map(failed).collect();
+    let left_out = attempts.count - (attempts.first.len() + attempts.last.len()) as u64;
+    if let (Some(before), true) = (attempts.first.last(), left_out > 0) {
         let count = vec![KeyValue::new("causeway.tries", left_out as i64)];
         events.push(Event::new("more tries failed", before.at, count, 0));
     }
-    events.extend(tries.last.iter().map(failed));
+    events.extend(attempts.last.iter().map(failed));
     events
 }
 

@@ -253,13 +253,13 @@ async fn a_long_cut_floods_nothing() {
     observer.acknowledged(PEER, &[range(1, written)], false, &[]);
     end(telemetry).await;
 
-    let (tries, successes): (Vec<_>, Vec<_>) =
+    let (attempts, successes): (Vec<_>, Vec<_>) =
         collector.named("push node1").into_iter().partition(|span| matches!(span.status, Status::Error { .. }));
     assert_eq!(successes.len(), 1);
-    assert!((1..=MINUTES as usize * MAX_FAILED_PUSHES_A_MINUTE).contains(&tries.len()), "{}", tries.len());
-    assert_eq!(attributes(&tries[0])["error.type"], "connect");
-    assert_eq!(tries[0].status, Status::error("connection refused"));
-    assert!(tries.iter().all(|span| span.links.len() <= 32));
+    assert!((1..=MINUTES as usize * MAX_FAILED_PUSHES_A_MINUTE).contains(&attempts.len()), "{}", attempts.len());
+    assert_eq!(attributes(&attempts[0])["error.type"], "connect");
+    assert_eq!(attempts[0].status, Status::error("connection refused"));
+    assert!(attempts.iter().all(|span| span.links.len() <= 32));
 
     let replicated = collector.named("replicate node1");
     assert_eq!(replicated.len() as u64, written, "every write has its span");
@@ -316,10 +316,10 @@ async fn a_collector_that_hangs_holds_nobody_up() {
 #[test]
 fn failed_tries_are_shown_at_once_then_now_and_then() {
     let address: Arc<str> = "http://node1:7000".into();
-    let (mut tries, mut shown) = (FailedAttempts::default(), Vec::new());
+    let (mut attempts, mut shown) = (FailedAttempts::default(), Vec::new());
     for ms in (0..600_000).step_by(400) {
-        tries.failed(at(ms), "connect", "refused", &address);
-        shown.extend(tries.shows(at(ms)).then_some(at(ms)));
+        attempts.failed(at(ms), "connect", "refused", &address);
+        shown.extend(attempts.should_export(at(ms)).then_some(at(ms)));
     }
     assert_eq!(shown[0], at(0));
     assert!(shown.windows(2).all(|two| two[1] >= two[0] + FAILED_PUSH_INTERVAL));
@@ -330,15 +330,15 @@ fn failed_tries_are_shown_at_once_then_now_and_then() {
 #[test]
 fn tries_that_are_not_remembered_any_more_are_counted_as_far_as_known() {
     let address: Arc<str> = "http://node1:7000".into();
-    let mut tries = FailedAttempts::default();
-    (0..10_000).for_each(|ms| tries.failed(at(ms), "connect", "refused", &address));
-    let whole = tries.between(at(0), at(20_000));
+    let mut attempts = FailedAttempts::default();
+    (0..10_000).for_each(|ms| attempts.failed(at(ms), "connect", "refused", &address));
+    let whole = attempts.between(at(0), at(20_000));
     assert_eq!((whole.count, whole.first.len(), whole.last.len()), (10_000, 4, 4));
     assert_eq!((whole.first[0].at, whole.last[3].at), (at(0), at(9_999)));
-    let recent = tries.between(at(9_990), at(20_000));
+    let recent = attempts.between(at(9_990), at(20_000));
     assert_eq!((recent.count, recent.first.len(), recent.last.len()), (10, 4, 4));
-    assert_eq!(tries.between(at(9_998), at(20_000)).count, 2);
-    assert_eq!(tries.between(at(20_000), at(30_000)), Default::default());
+    assert_eq!(attempts.between(at(9_998), at(20_000)).count, 2);
+    assert_eq!(attempts.between(at(20_000), at(30_000)), Default::default());
 }
 
 const ENDPOINT: (&str, &str) = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://jaeger:4317");
@@ -386,10 +386,13 @@ fn the_standard_variables_count() {
     assert_eq!((options.max_queue, options.max_batch, options.delay), (100, 100, Duration::from_millis(200)));
     assert_eq!(options.timeout, Duration::from_secs(3));
     let resource = resource(NodeId(3), "accounts", &options);
-    let said = |key: &'static str| resource.get(&key.into()).unwrap().to_string();
-    assert_eq!([said("service.name"), said("zone"), said("service.namespace")], ["node0", "a,b", "mine"]);
-    assert_eq!(said("service.instance.id"), "3");
-    assert!(!said("host.name").is_empty());
+    let attribute = |key: &'static str| resource.get(&key.into()).unwrap().to_string();
+    assert_eq!(
+        [attribute("service.name"), attribute("zone"), attribute("service.namespace")],
+        ["node0", "a,b", "mine"]
+    );
+    assert_eq!(attribute("service.instance.id"), "3");
+    assert!(!attribute("host.name").is_empty());
 }
 
 /// OpenTelemetry's specification demands this: a node starts with any values.

@@ -42,22 +42,22 @@ impl SpanWorker {
         node: NodeId,
         tracer: SdkTracer,
         provider: SdkTracerProvider,
-        delivery: Arc<ExportHealth>,
+        health: Arc<ExportHealth>,
         queue: usize,
         lost: IntCounter,
     ) -> std::io::Result<(Self, SpanQueue)> {
         let (events, inbox) = sync_channel(MAX_EVENTS);
-        let feed = SpanQueue { recorded: Arc::default(), events: events.clone(), lost: lost.clone() };
+        let span_queue = SpanQueue { recorded: Arc::default(), events: events.clone(), lost: lost.clone() };
         let state = WorkerState {
             spans: Spans { node, tracer },
-            pace: ExportPace { provider, delivery, burst: queue / 4, since: 0 },
-            recorded: feed.recorded.clone(),
+            backpressure: ExportBackpressure { provider, health, burst: queue / 4, since: 0 },
+            recorded: span_queue.recorded.clone(),
             lost: LostEvents { count: lost, logged: 0, at: None },
             peers: BTreeMap::new(),
             links: BTreeMap::new(),
         };
         let thread = thread::Builder::new().name("spans".to_owned()).spawn(move || state.run(&inbox))?;
-        Ok((Self { events, thread }, feed))
+        Ok((Self { events, thread }, span_queue))
     }
 
     /// Processes the queued events and ends the thread. Returns `false` if the thread failed.
@@ -68,7 +68,7 @@ impl SpanWorker {
 
 struct WorkerState {
     spans: Spans,
-    pace: ExportPace,
+    backpressure: ExportBackpressure,
     recorded: Arc<RecordedOps>,
     lost: LostEvents,
     /// The link to each node.
@@ -82,7 +82,7 @@ impl WorkerState {
             match event {
                 SpanEvent::Applied { op, from, received, at } => {
                     self.spans.apply(&op, from, received, at);
-                    self.pace.note();
+                    self.backpressure.note();
                 }
                 SpanEvent::Acknowledged { peer, ops, by_state, at } => self.acknowledged(peer, &ops, by_state, at),
                 SpanEvent::Tried(tried) => self.tried(&tried),
@@ -93,11 +93,11 @@ impl WorkerState {
     }
 
     fn acknowledged(&mut self, peer: NodeId, ops: &[OpRange], by_state: bool, at: SystemTime) {
-        let tries = self.peers.get(&peer).and_then(|link| self.links.get(link));
+        let attempts = self.peers.get(&peer).and_then(|link| self.links.get(link));
         for op in ops.iter().flat_map(|range| self.recorded.in_range(*range)) {
-            let between = tries.map(|tries| tries.between(time(op.accepted), at)).unwrap_or_default();
+            let between = attempts.map(|attempts| attempts.between(time(op.accepted), at)).unwrap_or_default();
             self.spans.replicate(&op, peer, &between, by_state, at);
-            self.pace.note();
+            self.backpressure.note();
         }
     }
 
@@ -105,41 +105,41 @@ impl WorkerState {
         if let Some(node) = tried.node {
             self.peers.insert(node, tried.link);
         }
-        let tries = self.links.entry(tried.link).or_default();
+        let attempts = self.links.entry(tried.link).or_default();
         let ops: u64 = tried.ops.iter().map(OpRange::count).sum();
-        let is_shown = match &tried.error {
+        let is_exported = match &tried.error {
             None => {
-                tries.succeeded();
+                attempts.succeeded();
                 ops > 0
             }
             Some((error_type, message)) => {
                 tried.span.record("error.type", error_type).record("otel.status_description", message);
-                tries.failed(tried.ended, error_type, message, &tried.address);
-                !tried.span.is_disabled() && tries.shows(tried.ended)
+                attempts.failed(tried.ended, error_type, message, &tried.address);
+                !tried.span.is_disabled() && attempts.should_export(tried.ended)
             }
         };
-        match is_shown {
+        match is_exported {
             true => tried.span.record("causeway.ops", ops as i64),
             false => tried.span.record(LEFT_OUT, true),
         };
-        self.pace.note();
+        self.backpressure.note();
     }
 }
 
 /// Keeps bursts (a peer that catches up) from overflowing the exporter's queue, which drops what does not fit: this
 /// thread waits for the exporter now and then. Nobody waits for this thread.
-struct ExportPace {
+struct ExportBackpressure {
     provider: SdkTracerProvider,
-    delivery: Arc<ExportHealth>,
+    health: Arc<ExportHealth>,
     burst: usize,
     since: usize,
 }
 
-impl ExportPace {
+impl ExportBackpressure {
     fn note(&mut self) {
         self.since += 1;
         // Without a collector, the spans are lost anyway.
-        if self.since >= self.burst && !self.delivery.is_failing() {
+        if self.since >= self.burst && !self.health.is_failing() {
             // [`ExportHealth`] has logged a failure already.
             let _ = self.provider.force_flush();
             self.since = 0;

@@ -133,8 +133,8 @@ pub(super) struct RequestClaims<'a> {
 }
 
 /// Returns the header that signs a request, and its MAC.
-pub(super) fn sign(key: &SigningKey, statement: &RequestClaims<'_>) -> (String, [u8; 32]) {
-    let RequestClaims { method, path, from, challenge, run, number, body } = statement;
+pub(super) fn sign(key: &SigningKey, claims: &RequestClaims<'_>) -> (String, [u8; 32]) {
+    let RequestClaims { method, path, from, challenge, run, number, body } = claims;
     let challenge = challenge.map_or_else(|| UNKNOWN.to_owned(), |challenge| challenge.to_string());
     let body = URL_SAFE_NO_PAD.encode(body.0);
     let signed = format!("{VERSION} {from} {} {challenge} {run:016x} {number} {body}", key.id);

@@ -67,24 +67,24 @@ pub struct Keyring {
     signing: Option<Arc<SigningKey>>,
     accepted: Vec<Arc<SigningKey>>,
     /// Derived from other spellings of the same secrets.
-    alike: Vec<Arc<SigningKey>>,
+    spellings: Vec<Arc<SigningKey>>,
     accepts_unsigned: bool,
 }
 
 impl Keyring {
     /// The keyring of a node without a secret: it signs nothing, and accepts unsigned requests.
     pub fn unsigned() -> Self {
-        Self { signing: None, accepted: Vec::new(), alike: Vec::new(), accepts_unsigned: true }
+        Self { signing: None, accepted: Vec::new(), spellings: Vec::new(), accepts_unsigned: true }
     }
 
     /// Derives the keys from these secrets for the cluster of this name.
     pub fn new(secrets: &Secrets, cluster: &str) -> Self {
         let derive = |secret: &str| Arc::new(SigningKey::derive(secret, cluster));
         let accepted: Vec<Arc<SigningKey>> = secrets.all().map(derive).collect();
-        let alike = secrets.all().flat_map(secrets::alike).map(|secret| derive(&secret)).collect();
+        let spellings = secrets.all().flat_map(secrets::spellings).map(|secret| derive(&secret)).collect();
         // If the first line is `none`, this node signs nothing.
         let signing = secrets.first().and_then(|_| accepted.first().cloned());
-        Self { signing, accepted, alike, accepts_unsigned: secrets.accept_none() }
+        Self { signing, accepted, spellings, accepts_unsigned: secrets.accept_none() }
     }
 
     /// The names of all accepted keys, in the order of the file.
@@ -111,7 +111,7 @@ impl Keyring {
     }
 
     pub(super) fn find(&self, id: KeyId) -> Option<&Arc<SigningKey>> {
-        self.accepted.iter().chain(&self.alike).find(|key| key.id == id)
+        self.accepted.iter().chain(&self.spellings).find(|key| key.id == id)
     }
 }
 

@@ -33,19 +33,19 @@ impl ReplayFilter {
     }
 
     /// Accepts a request unless it was accepted before. Its signature must be verified already.
-    pub fn take(&mut self, challenge: Challenge, run: u64, number: u64) -> Result<(), RejectReason> {
+    pub fn accept(&mut self, challenge: Challenge, run: u64, number: u64) -> Result<(), RejectReason> {
         if challenge != self.challenge {
             return Err(RejectReason::OtherChallenge);
         }
         if let Some(window) = self.runs.get_mut(&run) {
-            return if window.take(number) { Ok(()) } else { Err(RejectReason::Replayed) };
+            return if window.accept(number) { Ok(()) } else { Err(RejectReason::Replayed) };
         }
         if self.runs.len() == MAX_RUNS {
             self.runs.clear();
             self.challenge.epoch += 1;
             return Err(RejectReason::OtherChallenge);
         }
-        self.runs.insert(run, SequenceWindow { highest: number, taken: 1 });
+        self.runs.insert(run, SequenceWindow { highest: number, accepted: 1 });
         Ok(())
     }
 }
@@ -54,21 +54,21 @@ impl ReplayFilter {
 #[derive(Debug)]
 struct SequenceWindow {
     highest: u64,
-    taken: u64,
+    accepted: u64,
 }
 
 impl SequenceWindow {
-    fn take(&mut self, number: u64) -> bool {
+    fn accept(&mut self, number: u64) -> bool {
         if number > self.highest {
             let ahead = number - self.highest;
-            self.taken = if ahead < WINDOW { self.taken << ahead | 1 } else { 1 };
+            self.accepted = if ahead < WINDOW { self.accepted << ahead | 1 } else { 1 };
             self.highest = number;
             return true;
         }
         let behind = self.highest - number;
         let bit = if behind < WINDOW { 1 << behind } else { return false };
-        let is_new = self.taken & bit == 0;
-        self.taken |= bit;
+        let is_new = self.accepted & bit == 0;
+        self.accepted |= bit;
         is_new
     }
 }

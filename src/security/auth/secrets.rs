@@ -93,7 +93,7 @@ impl Secrets {
 
 /// Returns all spellings of a secret that editors and shells produce: with a byte order mark, in quotes. Each node
 /// signs with the spelling in its own file, so every node accepts all of them.
-pub(super) fn alike(written: &str) -> impl Iterator<Item = String> {
+pub(super) fn spellings(written: &str) -> impl Iterator<Item = String> {
     let unmarked = written.trim_start_matches(BYTE_ORDER_MARK).trim_start();
     let unquoted = |quote: char| unmarked.strip_prefix(quote)?.strip_suffix(quote);
     let plain = unquoted('"').or_else(|| unquoted('\'')).unwrap_or(unmarked).to_owned();

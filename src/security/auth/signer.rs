@@ -10,11 +10,11 @@ use super::keys::{Keyring, SigningKey};
 pub struct RequestSigner {
     from: u32,
     run: u64,
-    state: Mutex<CallerState>,
+    state: Mutex<SignerState>,
 }
 
 #[derive(Debug, Default)]
-struct CallerState {
+struct SignerState {
     /// The number of the last request.
     number: u64,
     /// The peer's challenge, if it is known.
@@ -89,7 +89,7 @@ impl RequestSigner {
         state.challenge.take_if(|known| *known == challenge);
     }
 
-    fn state(&self) -> MutexGuard<'_, CallerState> {
+    fn state(&self) -> MutexGuard<'_, SignerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

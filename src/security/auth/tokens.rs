@@ -16,7 +16,7 @@ const MAX_TOKENS: usize = 10_000;
 const MAX_NAME_BYTES: usize = 64;
 
 /// All tokens begin with this, so that a leaked token is easy to recognize.
-const BEGINNING: &str = "causeway_";
+const TOKEN_PREFIX: &str = "causeway_";
 
 /// The length of the rest: 32 bytes in base64url.
 const TOKEN_CHARACTERS: usize = 43;
@@ -162,7 +162,7 @@ fn line(text: &str) -> Result<Grant, &'static str> {
         return Err("a name that is not 1 to 64 letters, digits, '.', '_' or '-'");
     }
     // Names are logged, so a token must not be one.
-    if name.starts_with(BEGINNING) && name.len() == BEGINNING.len() + TOKEN_CHARACTERS {
+    if name.starts_with(TOKEN_PREFIX) && name.len() == TOKEN_PREFIX.len() + TOKEN_CHARACTERS {
         return Err("a token in the place of its name");
     }
     let scope = |name: &str| Scope::ALL.into_iter().find(|scope| scope.name() == name);
@@ -219,7 +219,7 @@ pub fn issue(
     scopes: &[String],
     prefixes: &[String],
 ) -> Result<(String, String), InvalidTokens> {
-    let token = format!("{BEGINNING}{}", URL_SAFE_NO_PAD.encode(random));
+    let token = format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
     let encoded: Vec<String> = prefixes.iter().map(|prefix| encoded(prefix)).collect();
     let prefixes = if encoded.is_empty() { ALL.to_owned() } else { encoded.join(",") };
     let hash: String = hash(&token).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -251,8 +251,8 @@ impl ClientAccess {
 
     /// Replaces the tokens. Has no effect if all clients are admitted.
     pub fn replace(&self, tokens: Tokens) {
-        if let Some(held) = &self.0 {
-            held.store(Arc::new(tokens));
+        if let Some(current) = &self.0 {
+            current.store(Arc::new(tokens));
         }
     }
 }

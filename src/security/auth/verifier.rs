@@ -105,7 +105,7 @@ impl RequestVerifier {
         let Some((claim, key)) = self.identify(method, path, header)? else { return Ok(VerifiedRequest::Unsigned) };
         let refused = |why| RejectedRequest { from: Some(claim.from), why };
         let challenge = claim.challenge.ok_or(refused(RejectReason::OtherChallenge))?;
-        self.replays().take(challenge, claim.run, claim.number).map_err(refused)?;
+        self.replays().accept(challenge, claim.run, claim.number).map_err(refused)?;
         Ok(VerifiedRequest::Signed(VerifiedHead::new(&claim, key)))
     }
 
@@ -183,8 +183,8 @@ pub struct BodyCheck {
 }
 
 impl BodyCheck {
-    pub fn update(&mut self, piece: &[u8]) {
-        self.hasher.update(piece);
+    pub fn update(&mut self, chunk: &[u8]) {
+        self.hasher.update(chunk);
     }
 
     /// Whether the body is the one that was signed.

@@ -25,24 +25,24 @@ pub enum SecretOrigin<'a> {
 /// file is an error and stays as it is, unless a valid `source` replaces it. New files get `mode`.
 pub fn provide<'a>(path: &Path, source: Option<&'a Path>, mode: u32) -> Result<SecretOrigin<'a>, InvalidFile> {
     if let Some(source) = source
-        && let Some(secrets) = usable(source)?
+        && let Some(secrets) = read_valid(source)?
     {
-        put(path, &secrets, mode, |new| fs::rename(new, path)).map_err(bad(path))?;
+        write_atomically(path, &secrets, mode, |new| fs::rename(new, path)).map_err(write_error(path))?;
         return Ok(SecretOrigin::Copied(source));
     }
-    if usable(path)?.is_some() {
+    if read_valid(path)?.is_some() {
         return Ok(SecretOrigin::Kept);
     }
     // A hard link never replaces a file: if two processes get here at once, only one of them makes the secret.
-    match new_secret().and_then(|secret| put(path, &secret, mode, |new| fs::hard_link(new, path))) {
+    match new_secret().and_then(|secret| write_atomically(path, &secret, mode, |new| fs::hard_link(new, path))) {
         Ok(()) => Ok(SecretOrigin::Made),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(SecretOrigin::Kept),
-        Err(error) => Err(bad(path)(error)),
+        Err(error) => Err(write_error(path)(error)),
     }
 }
 
 /// Returns the content of a file with valid secrets; `None` if there is no file.
-fn usable(path: &Path) -> Result<Option<String>, InvalidFile> {
+fn read_valid(path: &Path) -> Result<Option<String>, InvalidFile> {
     match bytes(path, MAX_BYTES).and_then(|bytes| text::decode(&bytes)) {
         Ok(text) => {
             Secrets::parse(&text).map_err(|why| InvalidFile::new(Role::Secrets, path, why))?;
@@ -53,7 +53,7 @@ fn usable(path: &Path) -> Result<Option<String>, InvalidFile> {
     }
 }
 
-fn bad(path: &Path) -> impl Fn(io::Error) -> InvalidFile {
+fn write_error(path: &Path) -> impl Fn(io::Error) -> InvalidFile {
     move |error| InvalidFile::new(Role::Secrets, path, SecretsError::Write(error))
 }
 
@@ -64,20 +64,25 @@ fn new_secret() -> io::Result<String> {
     Ok(random.map(|byte| format!("{byte:02x}")).concat() + "\n")
 }
 
-/// Writes a new file beside `path`, which `name` then gives that name. After this returns, the file survives a power
+/// Writes a new file beside `path`, which `publish` then gives that name. After this returns, the file survives a power
 /// cut.
-fn put(path: &Path, text: &str, mode: u32, name: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+fn write_atomically(
+    path: &Path,
+    text: &str,
+    mode: u32,
+    publish: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     let mut new = OsString::from(path);
     new.push(format!(".{:016x}", getrandom::u64().map_err(io::Error::other)?));
     let new = PathBuf::from(new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-    let named = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).and_then(|()| name(&new));
+    let published = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).and_then(|()| publish(&new));
     match fs::remove_file(&new) {
-        // `name` has renamed the file.
+        // `publish` has renamed the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         removed => removed?,
     }
-    named?;
+    published?;
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prometheus::Registry;
 use tokio::task::JoinSet;
 
-use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, is_bad, text};
+use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
 use crate::security::tls::{ActiveTls, CertifiedIdentity, InvalidTlsFile, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
@@ -32,8 +32,8 @@ pub fn read_tls(files: &TlsFiles) -> Result<TlsMaterial, Vec<InvalidFile>> {
     match (identity, authorities.transpose()) {
         (Ok(identity), Ok(authorities)) => Ok(TlsMaterial { identity, authorities }),
         (identity, authorities) => {
-            let bad = identity.err().unwrap_or_default();
-            Err(bad.into_iter().chain(authorities.err()).collect())
+            let invalid = identity.err().unwrap_or_default();
+            Err(invalid.into_iter().chain(authorities.err()).collect())
         }
     }
 }
@@ -46,13 +46,13 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedIdentity, Ve
         (certificate_pem, key_pem) => return Err(certificate_pem.err().into_iter().chain(key_pem.err()).collect()),
     };
     CertifiedIdentity::parse(&certificate_pem, &key_pem).map_err(|wrong| {
-        let bad = wrong.into_iter().map(|why| match why {
+        let invalid = wrong.into_iter().map(|why| match why {
             InvalidTlsFile::NoCertificate | InvalidTlsFile::BadCertificate(_) => {
                 InvalidFile::new(Role::Certificate, certificate, why)
             }
             _ => InvalidFile::new(Role::Key, key, why),
         });
-        bad.collect()
+        invalid.collect()
     })
 }
 
@@ -63,7 +63,7 @@ fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
 /// with the files until the returned set is dropped.
 pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> (ActiveTls, JoinSet<()>) {
-    let is_bad = is_bad("causeway_tls_files_bad", "a certificate or key", registry);
+    let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
     let expires = gauge(
         "causeway_tls_certificate_expires_timestamp_seconds",
         "When the certificate in force expires, since the Unix epoch; 0 without one.",
@@ -75,16 +75,16 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
     if paths.is_empty() {
         return (tls, JoinSet::new());
     }
-    say("this node speaks TLS", &material);
+    log_material("this node speaks TLS", &material);
     expires.set(expiry(&material));
     // Only one error is logged at a time: the next one follows when that is corrected.
-    let read = move || read_tls(&files).map(Arc::new).map_err(|mut bad| bad.swap_remove(0));
+    let read = move || read_tls(&files).map(Arc::new).map_err(|mut invalid| invalid.swap_remove(0));
     let active = tls.clone();
-    let watch = FileWatch::new(paths, material, is_bad, read, move |material| {
+    let watch = FileWatch::new(paths, material, invalid_gauge, read, move |material| {
         active.replace(material.clone());
         expires.set(expiry(material));
         // Log this last: when the line appears, the new files are in force.
-        say("the files for TLS were read anew", material);
+        log_material("the files for TLS were read anew", material);
     });
     (tls, JoinSet::from_iter([watch.run()]))
 }
@@ -94,7 +94,7 @@ fn expiry(material: &TlsMaterial) -> i64 {
 }
 
 /// Logs what is in force, and what will not work.
-fn say(what: &str, material: &TlsMaterial) {
+fn log_material(what: &str, material: &TlsMaterial) {
     let expires = expiry(material);
     let (shows, trusts) = (material.identity.is_some(), material.authorities.is_some());
     tracing::info!(shows, trusts, expires, "{what}");

@@ -24,9 +24,11 @@ impl ActiveConfigs {
     fn new(material: Arc<TlsMaterial>) -> Self {
         const CHECKED: &str = "an identity was checked when it was parsed";
         let TlsMaterial { identity, authorities } = &*material;
-        let listens = |identity: &CertifiedIdentity, asks| Arc::new(configs::listens(identity, asks).expect(CHECKED));
-        let clients = identity.as_ref().map(|identity| listens(identity, None));
-        let peers = identity.as_ref().map(|identity| listens(identity, authorities.as_ref()));
+        let server_config = |identity: &CertifiedIdentity, client_auth| {
+            Arc::new(configs::server_config(identity, client_auth).expect(CHECKED))
+        };
+        let clients = identity.as_ref().map(|identity| server_config(identity, None));
+        let peers = identity.as_ref().map(|identity| server_config(identity, authorities.as_ref()));
         let calls = configs::calls(ServerTrust::Authorities(authorities.as_ref()), identity.as_ref()).expect(CHECKED);
         Self { clients, peers, calls: Arc::new(calls), material }
     }
@@ -59,9 +61,9 @@ impl ActiveTls {
         self.acceptor(true)
     }
 
-    fn acceptor(&self, of_peers: bool) -> Option<Acceptor> {
+    fn acceptor(&self, for_peers: bool) -> Option<Acceptor> {
         self.0.borrow().clients.as_ref()?;
-        Some(Acceptor { tls: self.clone(), of_peers })
+        Some(Acceptor { tls: self.clone(), for_peers })
     }
 
     /// Returns the configuration for calls to peers. After a replacement, it is a different allocation.
@@ -74,7 +76,7 @@ impl ActiveTls {
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     tls: ActiveTls,
-    of_peers: bool,
+    for_peers: bool,
 }
 
 impl Acceptor {
@@ -83,10 +85,10 @@ impl Acceptor {
     pub fn begin(&self) -> (Arc<ServerConfig>, impl Future<Output = ()> + use<>) {
         let mut replaced = self.tls.0.subscribe();
         let state = replaced.borrow_and_update().clone();
-        let config = if self.of_peers { &state.peers } else { &state.clients };
+        let config = if self.for_peers { &state.peers } else { &state.clients };
         let config = config.clone().expect("a certificate stays");
-        let asks = self.of_peers && state.material.authorities.is_some();
+        let client_auth = self.for_peers && state.material.authorities.is_some();
         // An error means that the sender is gone, because the node is stopping.
-        (config, async move { if asks { drop(replaced.changed().await) } else { std::future::pending().await } })
+        (config, async move { if client_auth { drop(replaced.changed().await) } else { std::future::pending().await } })
     }
 }

@@ -46,17 +46,20 @@ fn verifier(authorities: &TrustedAuthorities) -> Arc<dyn ClientCertVerifier> {
     builder.build().expect("there is an authority, and no list of what is revoked")
 }
 
-/// Returns the configuration of a listener. With `asks`, the other side must show a certificate of these authorities.
-pub(super) fn listens(identity: &CertifiedIdentity, asks: Option<&TrustedAuthorities>) -> Result<ServerConfig, Error> {
+/// Returns the configuration of a listener. With `client_auth`, the other side must show a certificate of these authorities.
+pub(super) fn server_config(
+    identity: &CertifiedIdentity,
+    client_auth: Option<&TrustedAuthorities>,
+) -> Result<ServerConfig, Error> {
     let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder.expect(BOTH_VERSIONS);
-    let builder = match asks {
+    let builder = match client_auth {
         Some(authorities) => builder.with_client_cert_verifier(verifier(authorities)),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_single_cert(identity.chain.clone(), identity.key.clone_key())?;
     config.alpn_protocols = vec![HTTP.to_vec()];
-    if asks.is_some() {
+    if client_auth.is_some() {
         // A resumed session would not show the certificate again, which may have expired in the meantime.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -75,20 +78,20 @@ pub enum ServerTrust<'a> {
     Anybody,
 }
 
-/// Returns the configuration for calls. If the server asks for a certificate, the call shows `shows`.
-pub fn calls(believes: ServerTrust<'_>, shows: Option<&CertifiedIdentity>) -> Result<ClientConfig, Error> {
+/// Returns the configuration for calls. If the server asks for a certificate, the call shows `identity`.
+pub fn calls(trust: ServerTrust<'_>, identity: Option<&CertifiedIdentity>) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder.expect(BOTH_VERSIONS);
-    let known = |certificate| Arc::new(PeerCertVerifier { certificate, provider: provider() });
-    let builder = match believes {
+    let pinned = |certificate| Arc::new(PeerCertVerifier { certificate, provider: provider() });
+    let builder = match trust {
         ServerTrust::Authorities(Some(authorities)) => builder.with_root_certificates(authorities.roots.clone()),
         ServerTrust::Authorities(None) => builder.with_root_certificates(RootCertStore::empty()),
         ServerTrust::Certificate(certificate) => {
-            builder.dangerous().with_custom_certificate_verifier(known(Some(certificate)))
+            builder.dangerous().with_custom_certificate_verifier(pinned(Some(certificate)))
         }
-        ServerTrust::Anybody => builder.dangerous().with_custom_certificate_verifier(known(None)),
+        ServerTrust::Anybody => builder.dangerous().with_custom_certificate_verifier(pinned(None)),
     };
-    let mut config = match shows {
+    let mut config = match identity {
         Some(identity) => builder.with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())?,
         None => builder.with_no_client_auth(),
     };

@@ -51,7 +51,7 @@ impl CertifiedIdentity {
         let chain = certificates(certificate);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
             pem::Error::NoItemsFound => InvalidTlsFile::NoKey,
-            other => InvalidTlsFile::BadKey(of_pem(&other).to_owned()),
+            other => InvalidTlsFile::BadKey(describe_pem_error(&other).to_owned()),
         });
         let (chain, key) = match (chain, key) {
             (Ok(chain), Ok(key)) => (chain, key),
@@ -107,12 +107,12 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, InvalidT
     match found {
         Ok(certificates) if certificates.is_empty() => Err(InvalidTlsFile::NoCertificate),
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(InvalidTlsFile::BadCertificate(of_pem(&error).to_owned())),
+        Err(error) => Err(InvalidTlsFile::BadCertificate(describe_pem_error(&error).to_owned())),
     }
 }
 
 /// Describes an error in PEM. The error's own text shows the line, which may be the whole key.
-fn of_pem(error: &pem::Error) -> &'static str {
+fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",
         pem::Error::IllegalSectionStart { .. } => "a BEGIN line is not alone on its line, or is cut short",
@@ -136,7 +136,7 @@ pub struct TlsMaterial {
 }
 
 /// A node warns this long before its certificate expires.
-const SOON_SECONDS: i64 = 7 * 24 * 60 * 60;
+const EXPIRY_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 impl TlsMaterial {
     /// The validity of the node's certificate; `None` if there is none, or if its dates can't be read.
@@ -150,7 +150,7 @@ impl TlsMaterial {
         let mut warnings = Vec::from_iter(self.validity().and_then(|validity| validity.warning(now)));
         if let Some(authorities) = &self.authorities
             && let Err(error) = configs::check_as_peer(identity, authorities, now)
-            && !is_of_time(&error)
+            && !is_validity_error(&error)
         {
             warnings.push(format!(
                 "this node's own certificate is not one that CAUSEWAY_TLS_CA_FILE makes a peer's: {error}. Nodes that have \
@@ -177,7 +177,7 @@ impl Validity {
                 "this node's certificate is not valid before {}, or this clock is wrong",
                 shown(self.not_before)
             ))
-        } else if self.not_after - now < SOON_SECONDS {
+        } else if self.not_after - now < EXPIRY_WARNING_SECONDS {
             Some(format!("this node's certificate expires at {}", shown(self.not_after)))
         } else {
             None
@@ -186,7 +186,7 @@ impl Validity {
 }
 
 /// [`Validity::warning`] reports these already.
-fn is_of_time(error: &Error) -> bool {
+fn is_validity_error(error: &Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     let Error::InvalidCertificate(why) = error else { return false };
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
