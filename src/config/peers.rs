@@ -75,7 +75,7 @@ pub(super) fn host_of(values: &mut MergedValues, id: NodeId) -> Option<String> {
     if values.has_arguments {
         return None;
     }
-    let members = values.list("peers", EXPECTED_LIST)?;
+    let members = values.optional_list("peers", EXPECTED_LIST)?;
     let own = members.iter().filter_map(|part| parse_member(part)).find(|member| member.id == Some(id))?;
     let uri: Uri = own.url.parse().ok()?;
     Some(uri.host()?.to_owned())

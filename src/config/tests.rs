@@ -190,6 +190,7 @@ fn what_must_be_set_is_named() {
          - CAUSEWAY_PEERS is not set: expected all nodes, this one too, such as 0=http://node0:8000,1=http://node1:8000"
     );
     assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", ""), TWO_NODES])).len(), 1, "empty counts as not set");
+    assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", "0")])).len(), 1, "a missing list is reported once");
 }
 
 #[test]
