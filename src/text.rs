@@ -12,7 +12,8 @@ pub enum NotText {
     NotUtf8(usize),
     /// There is a byte order mark of UTF-16, and the rest is not UTF-16.
     #[error(
-        "begins with the byte order mark of UTF-16 and does not go on in it: was it sent as it is, as with curl --data-binary @FILE?"
+        "begins with the byte order mark of UTF-16 but is not valid UTF-16: send it unchanged, as with curl \
+         --data-binary @FILE"
     )]
     NotUtf16,
 }

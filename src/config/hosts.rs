@@ -5,10 +5,10 @@ use super::{PeerListen, peers};
 use crate::causality::NodeId;
 
 const EXPECTED: &str =
-    "names without a port, such as kv.example.com, or .example.com for all that end so, or * for any";
+    "names without a port, such as kv.example.com, or .example.com for all its subdomains, or * for any name";
 
 /// Returns the configured names, and the node's own names in `CAUSEWAY_PEER_LISTEN` and `CAUSEWAY_PEERS`. Returns
-/// `None` if it noted a problem.
+/// `None` after recording a problem.
 pub(super) fn take(
     values: &mut MergedValues,
     own: Option<NodeId>,

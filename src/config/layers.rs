@@ -17,7 +17,7 @@ const PREFIX: &str = "CAUSEWAY_";
 /// The variable that names the configuration file.
 const FILE_VARIABLE: &str = "CAUSEWAY_CONFIG";
 
-/// Variables with the same prefix for commands, for `deploy/` and for tests. A node ignores them, so that it can start
+/// Commands, `deploy/` and tests use these variables. A node ignores them, so that it can start
 /// from a shell that exports them.
 const IGNORED_VARIABLES: &[&str] = &[
     "CAUSEWAY_EDGE_NETWORK",
@@ -42,7 +42,7 @@ const IGNORED_VARIABLES: &[&str] = &[
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// The key in the file. In capitals and after `CAUSEWAY_`, it is the name of the variable.
+    /// The key in the file. The key `node_id` has the variable `CAUSEWAY_NODE_ID`.
     pub key: &'static str,
     /// The value if no other layer has one.
     pub default: Option<&'static str>,
@@ -61,18 +61,10 @@ pub const SETTINGS: &[Setting] = &[
     setting("node_id", None, "Id of this node, a whole number"),
     setting("cluster", Some("causeway"), "Name of the cluster; nodes with another name are refused"),
     setting("peers", None, "All nodes, including this one: 0=http://node0.replication:7000,1=http://... (or https://)"),
-    setting(
-        "removed",
-        None,
-        "Ids of nodes that left the cluster for good, separated by commas; their writes are refused",
-    ),
+    setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are refused"),
     setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
     setting("peer_listen", None, "Address or name, and port, for other nodes [default: the clients' port]"),
-    setting(
-        "peer_subnet",
-        None,
-        "Accept other nodes only at this node's addresses in this range, such as 172.31.0.0/16",
-    ),
+    setting("peer_subnet", None, "Accept peers only at local addresses in this range, such as 172.31.0.0/16"),
     setting(
         "secret_file",
         None,
@@ -85,34 +77,22 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("tls_cert_file", None, "PEM file with this node's certificate chain; all its ports use TLS"),
     setting("tls_key_file", None, "PEM file with the certificate's key, without a password"),
-    setting(
-        "tls_ca_file",
-        None,
-        "PEM file with the authorities that this node trusts for the certificates of other nodes",
-    ),
+    setting("tls_ca_file", None, "PEM file with the certificate authorities that this node trusts for peers"),
     setting(
         "hosts",
         None,
         "More host names of this node, separated by commas; .edge allows all names that end in it, * any name",
     ),
-    setting("insecure", Some("0"), "1: without a secret, accept connections from other machines, too"),
+    setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
     setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
-    setting(
-        "traces_url",
-        None,
-        "URL of a trace in your tracing tool, with {trace_id} for its id; the console links there",
-    ),
+    setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
     setting("max_key_bytes", Some("1024"), "Longest key"),
     setting("max_value_bytes", Some("1048576"), "Longest value"),
     setting("max_request_bytes", Some("8388608"), "Longest request body, at most 33554432"),
-    setting("max_entries", Some("10000"), "Most entries of a write"),
-    setting(
-        "max_siblings",
-        Some("64"),
-        "Most siblings of a key; a write with a context that would create more is refused",
-    ),
+    setting("max_entries", Some("10000"), "Maximum number of entries in a write"),
+    setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
     setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
     setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
     setting(
@@ -130,10 +110,10 @@ pub const SETTINGS: &[Setting] = &[
         Some("120000"),
         "How long a client's connection may be idle; must be longer than in load balancers and connection pools",
     ),
-    setting("max_connections", Some("4096"), "Most connections at once, for clients and for other nodes separately"),
-    setting("max_bodies_bytes", Some("100663296"), "Most bytes of all requests in progress"),
-    setting("max_answers_bytes", Some("67108864"), "Most bytes of large answers that clients have not received yet"),
-    setting("min_free_bytes", Some("1073741824"), "Writes are refused while less of the disk is free; 0: never"),
+    setting("max_connections", Some("4096"), "Maximum open connections on each port"),
+    setting("max_bodies_bytes", Some("100663296"), "Memory limit for the bodies of all requests in progress"),
+    setting("max_answers_bytes", Some("67108864"), "Memory limit for large answers that clients have not read yet"),
+    setting("min_free_bytes", Some("1073741824"), "Disk reserve: with less free space, writes are refused; 0: none"),
     setting(
         "log_max_bytes",
         Some("1073741824"),
@@ -144,27 +124,15 @@ pub const SETTINGS: &[Setting] = &[
         Some("201326592"),
         "Memory for caches: 3/8 for frequently read keys, 3/8 for the versions of keys, 1/4 for blocks of the storage engine",
     ),
-    setting(
-        "state_max_bytes_per_second",
-        Some("67108864"),
-        "Speed limit of a state transfer to each other node; 0: none",
-    ),
-    setting(
-        "forward_after_ms",
-        Some("500"),
-        "Forward the writes of a third node if a peer does not get them for this time",
-    ),
+    setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
+    setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(
         "digest_interval_ms",
         Some("500"),
         "Interval at which idle peers are asked what they have; longer with more than eight peers",
     ),
-    setting(
-        "max_delivery_buffer_ops",
-        Some("65536"),
-        "Most writes from other nodes that may wait for writes that they depend on",
-    ),
-    setting("max_delivery_buffer_bytes", Some("67108864"), "Most bytes of keys and values of these writes"),
+    setting("max_delivery_buffer_ops", Some("65536"), "Maximum received writes that wait for their dependencies"),
+    setting("max_delivery_buffer_bytes", Some("67108864"), "Memory limit for writes that wait for their dependencies"),
 ];
 
 const fn setting(key: &'static str, default: Option<&'static str>, about: &'static str) -> Setting {
@@ -190,7 +158,8 @@ pub struct Arguments {
     pub peer_ports: String,
 }
 
-/// The merged values of all layers, not parsed yet, and the problems found so far.
+/// The unparsed values of all layers, and the problems found so far. If a value is invalid, the method that parses it
+/// records a problem and returns `None`.
 pub(super) struct MergedValues {
     /// The `origin` of a value is the setting's name as the user wrote it. Defaults have none.
     merged: Map<String, Value>,
@@ -217,7 +186,7 @@ impl MergedValues {
 
     /// Returns the result, or all problems if there are any.
     pub(super) fn finish<T>(mut self, result: Option<T>) -> Result<T, ConfigProblems> {
-        // If the file can't be read, it may contain the missing settings. So they are not reported.
+        // An unreadable file may contain the missing settings, so don't report them as missing.
         if self.problems.iter().any(|problem| matches!(problem, ConfigProblem::File { .. })) {
             self.problems.retain(|problem| !matches!(problem, ConfigProblem::Missing { .. }));
         }
@@ -227,13 +196,13 @@ impl MergedValues {
         }
     }
 
-    /// Parses a text that has a default. Returns `None` if it noted a problem.
+    /// Parses a string setting that has a default.
     pub(super) fn text<T>(&mut self, key: &str, parse: fn(&str) -> Result<T, String>) -> Option<T> {
         let parsed = self.optional_text(key, parse)?;
         Some(parsed.expect("a setting with a default is in some layer"))
     }
 
-    /// Parses a text that may be missing. The outer `None` means that it noted a problem.
+    /// Parses an optional string setting. Returns `Some(None)` if it is not set.
     pub(super) fn optional_text<T>(&mut self, key: &str, parse: fn(&str) -> Result<T, String>) -> Option<Option<T>> {
         let Some(value) = self.merged.get(key) else { return Some(None) };
         let parsed = match &value.kind {
@@ -267,13 +236,12 @@ impl MergedValues {
         self.merged.get(key)
     }
 
-    /// Parses a list that may be missing. Returns `None` if it noted a problem.
+    /// Parses an optional list. The list is empty if the setting is not set.
     pub(super) fn optional_list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
         if self.merged.contains_key(key) { self.list(key, expected) } else { Some(Vec::new()) }
     }
 
-    /// Parses a list that must be set: an array in the file, or a text with commas. Ignores blanks around the parts,
-    /// and empty parts. Returns `None` if it noted a problem.
+    /// Parses a required list: a TOML array, or a string with commas. Trims each part, and drops empty parts.
     pub(super) fn list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
         let value = self.required(key, expected)?;
         let parts = match &value.kind {
@@ -301,13 +269,13 @@ impl MergedValues {
         outcome
     }
 
-    /// Notes that the value of `key` is wrong.
+    /// Records that the value of `key` is invalid, and returns `None`.
     pub(super) fn invalid<T>(&mut self, key: &str, expected: &str) -> Option<T> {
         let value = self.merged.get(key).map(|value| value.kind.to_string()).unwrap_or_default();
         self.invalid_part(key, if key.ends_with("_file") { shown_path(&value) } else { &value }, expected)
     }
 
-    /// Notes that a part of the value of `key` is wrong.
+    /// Records that one part of a value is invalid, and returns `None`.
     fn invalid_part<T>(&mut self, key: &str, part: &str, expected: &str) -> Option<T> {
         let origin = self.merged.get(key).and_then(Value::origin);
         let name = origin.map_or_else(|| variable(key), str::to_owned);
@@ -321,12 +289,12 @@ fn as_text(value: &Value) -> Option<String> {
     matches!(value.kind, ValueKind::String(_) | ValueKind::I64(_)).then(|| value.kind.to_string())
 }
 
-/// Returns a path as messages may show it. If there is no such file, the text may be the secret that belongs in the
-/// file, so it is hidden.
+/// Returns a path for an error message. Hides a value that does not look like a path: the user may have set the secret
+/// itself instead of its file name.
 fn shown_path(path: &str) -> &str {
     const SHORT: usize = 16;
     let is_path = path.len() < SHORT || path.starts_with(['/', '.']) || Path::new(path).exists();
-    if is_path { path } else { "(not shown: it is no path that exists, and may be a secret)" }
+    if is_path { path } else { "(not shown: there is no such file, and the value may be a secret)" }
 }
 
 fn variable(key: &str) -> String {
@@ -336,7 +304,7 @@ fn variable(key: &str) -> String {
 /// One layer: values by key, each with the setting's name as its `origin`.
 type Layer = Map<String, Value>;
 
-/// Keeps the values with known keys, and notes a problem for each other key.
+/// Keeps the values with known keys, and records a problem for each other key.
 fn known_settings(values: Layer, name: impl Fn(&str) -> String, problems: &mut Vec<ConfigProblem>) -> Layer {
     let mut known = Map::new();
     let mut unknown = Vec::new();
@@ -348,7 +316,7 @@ fn known_settings(values: Layer, name: impl Fn(&str) -> String, problems: &mut V
             unknown.push(ConfigProblem::Unknown { name: name(&key), nearest });
         }
     }
-    // The map has a random order, and the problems must not.
+    // The map has a random order. Sorting makes the output the same at every start.
     unknown.sort_by_key(ToString::to_string);
     problems.extend(unknown);
     known
@@ -402,8 +370,8 @@ fn without_wrapping<'t>(name: &str, text: &'t str) -> &'t str {
     quoted('"').or_else(|| quoted('\'')).unwrap_or(text).trim()
 }
 
-/// Kubernetes describes each service to containers by variables. Returns their prefixes, such as `CAUSEWAY` for a
-/// service called causeway.
+/// Kubernetes sets variables for each service in every container. Returns the prefixes of these variables, such as
+/// `CAUSEWAY` for a service called causeway.
 fn linked_services(environment: &[(OsString, OsString)]) -> Vec<&str> {
     let names = environment.iter().filter_map(|(name, _)| name.to_str());
     names.filter_map(|name| name.strip_suffix("_SERVICE_HOST")).collect()
@@ -418,7 +386,7 @@ fn is_service_link(name: &str, service: &str) -> bool {
 fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Layer> {
     let shown = shown_path(&path.to_string_lossy()).to_owned();
     let file = fs::read(path).map_err(|error| error.to_string());
-    // The crate does not get the path: if the file did not exist, it would read one with a similar name.
+    // Pass the text to the `config` crate. Given the path of a missing file, the crate would try similar names.
     let values = file.and_then(|bytes| {
         let text = text::decode(&bytes).map_err(|error| format!("it {error}"))?;
         File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml)
@@ -434,7 +402,7 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
     }
 }
 
-/// Removes the lines that quote the file from a parser error: the user may have named a file with secrets by mistake.
+/// Parser errors quote the file. This removes the quoted lines, since the user may have named a secret file by mistake.
 fn without_excerpt(error: &str) -> String {
     let is_excerpt = |line: &&str| line.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ').starts_with('|');
     error.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join(": ")

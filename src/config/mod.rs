@@ -1,10 +1,9 @@
-//! The configuration: defaults, overridden by the file, by the environment, and by command-line arguments, in this
-//! order.
+//! The configuration has four layers: defaults, file, environment, command line. Each overrides the ones before it.
 //!
-//! [`load`] returns one [`Config`]. `main` splits it into small option structs and hands each part only its own.
+//! [`load`] returns one [`Config`]. `main` splits it into small option structs for the parts of the node.
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
-//! and what was expected. Nothing is guessed: `007` is not 7, and an unknown name is a problem. This module must not
-//! know the parts that it configures.
+//! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error. This module must not
+//! import the parts that it configures.
 
 mod hosts;
 mod layers;
@@ -72,7 +71,7 @@ pub struct Config {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
-    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for data that writes need,
+    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for the versions of keys,
     /// and the rest for blocks of the storage engine.
     pub cache_bytes: u64,
     /// The file with the cluster's secrets, and its content at the start.
@@ -98,9 +97,8 @@ pub enum PeerListen {
         /// If set, the node drops connections whose local address is outside this subnet.
         subnet: Option<IpNet>,
     },
-    /// On all addresses, but the node keeps a connection only if the name currently resolves to the connection's local
-    /// address. A name that exists in one network thus excludes connections over other networks, even after addresses
-    /// have changed.
+    /// At the addresses of a host name. The node listens on all addresses, and drops a connection unless the name
+    /// resolves to its local address. So peers can use only the name's network, even if addresses change.
     Name { host: String, port: u16 },
 }
 
@@ -126,7 +124,7 @@ pub struct Limits {
     pub request_bytes: usize,
     /// How many entries a write may have.
     pub entries: usize,
-    /// How many siblings of a key a client may create by writes with a context.
+    /// How many siblings a key may have after a write with a causal context.
     pub siblings: usize,
 }
 
@@ -135,7 +133,7 @@ pub struct Limits {
 pub struct AdmissionBounds {
     /// How many writes and pushes may wait at once.
     pub requests: usize,
-    /// How many bytes of keys and values these may have together.
+    /// How many bytes of keys and values the waiting requests may have together.
     pub bytes: usize,
     /// If writes wait longer than this on average, in milliseconds, the node lets fewer requests wait.
     pub ms: u64,
@@ -146,7 +144,7 @@ pub struct AdmissionBounds {
 pub struct Replication {
     /// If a peer receives no ops of a third node for this long, this node forwards them.
     pub forward_after_ms: u64,
-    /// How long a peer's statement stays valid. Then this node sends a digest to ask for a new one.
+    /// How often this node asks an idle peer which ops it has.
     pub digest_interval_ms: u64,
     /// How many ops may wait in the delivery buffer.
     pub delivery_buffer_ops: usize,
@@ -218,8 +216,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     })
 }
 
-/// Returns only the address at which this node serves clients, and the file with the certificate that it shows there. A
-/// health check needs nothing else.
+/// Reads only the settings that a health check needs: the address for clients, and the path of the certificate.
 pub fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), ConfigProblems> {
     let mut values = MergedValues::collect(input);
     let listen = take_listen(&mut values);

@@ -15,7 +15,7 @@ const MAX_MEMBERS: usize = 100;
 /// The most nodes that may be named as removed.
 const MAX_REMOVED: usize = 1_000;
 
-const EXPECTED_LIST: &str = "all nodes, this one too, such as 0=http://node0:8000,1=http://node1:8000";
+const EXPECTED_LIST: &str = "all nodes, including this one, such as 0=http://node0:8000,1=http://node1:8000";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
@@ -25,7 +25,7 @@ pub struct PeerAddress {
     pub url: String,
 }
 
-/// Returns all configured nodes except this one. Returns `None` if it noted a problem.
+/// Returns all configured nodes except this one. Returns `None` after recording a problem.
 pub(super) fn take(
     values: &mut MergedValues,
     own: Option<NodeId>,
@@ -39,7 +39,7 @@ pub(super) fn take(
         && peers.iter().any(|peer| peer.url.starts_with("https:"))
     {
         return values
-            .invalid("peers", "that CAUSEWAY_TLS_CA_FILE is set, too: who is at https:// is known by it alone");
+            .invalid("peers", "that CAUSEWAY_TLS_CA_FILE is set, too: the node needs it to verify peers at https://");
     }
     if peers.len() >= MAX_MEMBERS {
         return values.invalid("peers", &format!("at most {MAX_MEMBERS} nodes"));
@@ -64,7 +64,7 @@ fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerA
     let others = members.iter().filter(|member| member.id != own).cloned().collect::<Vec<_>>();
     match own {
         Some(own) if others.len() == members.len() => {
-            values.invalid("peers", &format!("this node's id, {own}, in it too: the list is the same for all nodes"))
+            values.invalid("peers", &format!("an entry for this node's id, {own}: all nodes use the same list"))
         }
         _ => Some(others),
     }
@@ -81,7 +81,7 @@ pub(super) fn host_of(values: &mut MergedValues, id: NodeId) -> Option<String> {
     Some(uri.host()?.to_owned())
 }
 
-/// Returns the ids of removed nodes, or `None` if it noted a problem.
+/// Returns the ids of removed nodes, or `None` after recording a problem.
 pub(super) fn take_removed(
     values: &mut MergedValues,
     own: Option<NodeId>,
@@ -92,7 +92,7 @@ pub(super) fn take_removed(
     let parts = values.optional_list("removed", "ids of nodes, such as 3,4")?;
     let checked = values.check_each("removed", &parts, |part| match number(part).map(NodeId) {
         None => Err("ids of nodes, such as 3,4"),
-        Some(id) if own == Some(id) => Err("ids of other nodes: this is this node's own"),
+        Some(id) if own == Some(id) => Err("ids of other nodes, not this node's own id"),
         Some(id) if is_listed(id) => Err("ids that CAUSEWAY_PEERS does not have"),
         Some(id) => removed.insert(id).then_some(()).ok_or("each id once"),
     });
@@ -128,9 +128,7 @@ fn take_ports(values: &mut MergedValues, own_port: Option<u16>, scheme: &str) ->
     })?;
     let own_port = own_port?;
     if !ports.remove(&own_port) {
-        values
-            .warnings
-            .push(format!("PEER_PORTS lacks this node's own port {own_port}; it is taken as if it were there"));
+        values.warnings.push(format!("PEER_PORTS lacks this node's own port {own_port}; the node adds it"));
     }
     Some(ports.into_iter().map(|port| PeerAddress { id: None, url: format!("{scheme}://127.0.0.1:{port}") }).collect())
 }

@@ -10,9 +10,10 @@ use super::{PeerListen, tls};
 use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::{self, SecretsError};
 
-const EXPECTED_PROTECTION: &str = "an address of this machine alone, such as 127.0.0.1:8000, or that CAUSEWAY_SECRET_FILE is set (for clients on a port of their own, \
-     CAUSEWAY_TOKENS_FILE will do), or that peers have a port of their own and show certificates there (CAUSEWAY_TLS_CERT_FILE and \
-     CAUSEWAY_TLS_CA_FILE), or CAUSEWAY_INSECURE=1: without a secret, whoever can connect there can do everything";
+const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anybody who can connect to an \
+     unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE. If peers have a separate \
+     port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE is enough, or CAUSEWAY_TOKENS_FILE for the client port \
+     only. CAUSEWAY_INSECURE=1 turns this check off";
 
 /// The files that protect a node, and their content.
 #[derive(Debug)]
@@ -22,10 +23,10 @@ pub(super) struct Protection {
     insecure: bool,
 }
 
-const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one a line";
-const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH a line, such as 'causeway token' makes";
+const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
+const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as 'causeway token' prints them";
 
-/// Reads both files. Returns `None` if it noted a problem.
+/// Reads both files. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     // All settings are read before the first `?`, so that every problem is reported.
     let insecure = values.number("insecure", 0..=1);
@@ -34,7 +35,7 @@ pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? == 1 })
 }
 
-/// Reads a file if one is configured. The outer `None` means that it noted a problem.
+/// Reads a file if one is configured. Returns `None` after recording a problem.
 fn read<T>(
     values: &mut MergedValues,
     key: &'static str,
@@ -49,8 +50,8 @@ fn read<T>(
 }
 
 impl Protection {
-    /// Notes a problem for each unprotected listener that other machines can reach. With `CAUSEWAY_INSECURE=1`, it only
-    /// adds a warning.
+    /// Records a problem for each unprotected listener that other machines can reach. With `CAUSEWAY_INSECURE=1`, it
+    /// only adds a warning.
     pub(super) fn check(
         &self,
         values: &mut MergedValues,
@@ -67,7 +68,7 @@ impl Protection {
         for (key, address) in [("listen", clients), ("peer_listen", peers)] {
             let Some(address) = address else { continue };
             if self.insecure {
-                let warning = "whoever can connect there can read and write everything, and can be taken for a peer";
+                let warning = "anybody who can connect can read and write all keys, and can act as a peer";
                 values.warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
             } else {
                 values.invalid::<()>(key, EXPECTED_PROTECTION);

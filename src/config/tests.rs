@@ -84,7 +84,7 @@ fn the_command_line_of_the_reference() {
 fn an_own_port_that_is_not_listed_is_a_warning() {
     let config = load(&arguments("0", "8000", "8001")).unwrap();
     assert_eq!(peers(&config), [(None, "http://127.0.0.1:8001")]);
-    assert_eq!(config.warnings, ["PEER_PORTS lacks this node's own port 8000; it is taken as if it were there"]);
+    assert_eq!(config.warnings, ["PEER_PORTS lacks this node's own port 8000; the node adds it"]);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn removed_nodes_are_ids_that_are_not_in_the_list() {
     assert_eq!(
         problems(&node0(&[("CAUSEWAY_REMOVED", "0,1,x,5,5")])),
         [
-            "CAUSEWAY_REMOVED is '0': expected ids of other nodes: this is this node's own",
+            "CAUSEWAY_REMOVED is '0': expected ids of other nodes, not this node's own id",
             "CAUSEWAY_REMOVED is '1': expected ids that CAUSEWAY_PEERS does not have",
             "CAUSEWAY_REMOVED is 'x': expected ids of nodes, such as 3,4",
             "CAUSEWAY_REMOVED is '5': expected each id once",
@@ -187,7 +187,7 @@ fn what_must_be_set_is_named() {
         all,
         "2 problems in the configuration:\n  \
          - CAUSEWAY_NODE_ID is not set: expected a whole number from 0 to 4294967295, without leading zeros\n  \
-         - CAUSEWAY_PEERS is not set: expected all nodes, this one too, such as 0=http://node0:8000,1=http://node1:8000"
+         - CAUSEWAY_PEERS is not set: expected all nodes, including this one, such as 0=http://node0:8000,1=http://node1:8000"
     );
     assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", ""), TWO_NODES])).len(), 1, "empty counts as not set");
     assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", "0")])).len(), 1, "a missing list is reported once");
@@ -251,7 +251,7 @@ fn connections_stay_longer_than_balancers_keep_them() {
 fn the_list_of_nodes_must_hold_this_one() {
     let listed = problems(&environment(&[("CAUSEWAY_NODE_ID", "2"), TWO_NODES]));
     assert_eq!(listed.len(), 1);
-    assert!(listed[0].ends_with("expected this node's id, 2, in it too: the list is the same for all nodes"));
+    assert!(listed[0].ends_with("expected an entry for this node's id, 2: all nodes use the same list"));
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn without_a_secret_only_this_machine_is_listened_to() {
     for (key, address) in open {
         let listed = problems(&on(key, address));
         assert_eq!(listed.len(), 1, "{listed:?}");
-        let expected = format!("{key} is '{address}': expected an address of this machine alone");
+        let expected = format!("{key} is '{address}': expected a loopback address");
         assert!(listed[0].starts_with(&expected), "{listed:?}");
         assert!(listed[0].contains("CAUSEWAY_SECRET_FILE") && listed[0].contains("CAUSEWAY_INSECURE=1"), "{listed:?}");
         let warnings = load(&node0(&[(key, address), ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings;
@@ -330,8 +330,8 @@ fn secrets_are_read_at_the_start_and_never_shown() {
     let listed = problems(&node0(&[("CAUSEWAY_SECRET_FILE", &short), ("CAUSEWAY_MAX_ENTRIES", "x")]));
     assert_eq!(listed.len(), 2);
     let expected = format!(
-        "CAUSEWAY_SECRET_FILE is '{short}': expected a file with a secret of at least 32 characters, or several, one a \
-         line; it has a secret of 7 characters in line 1; at least 32 are needed"
+        "CAUSEWAY_SECRET_FILE is '{short}': expected a file with a secret of at least 32 characters, or several, one \
+         per line; it has a secret of 7 characters in line 1; at least 32 are needed"
     );
     assert_eq!(listed[0], expected);
     let nowhere = problems(&node0(&[("CAUSEWAY_SECRET_FILE", "/nowhere/secrets"), ("CAUSEWAY_LISTEN", "0.0.0.0:1")]));

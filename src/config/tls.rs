@@ -10,7 +10,7 @@ use crate::security::tls::TlsMaterial;
 /// The configured files, and their content.
 pub(super) type TlsSettings = (TlsFiles, Arc<TlsMaterial>);
 
-/// Reads all configured files. Returns `None` if it noted a problem.
+/// Reads all configured files. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<TlsSettings> {
     let certificate = values.optional_text("tls_cert_file", parse::path);
     let key = values.optional_text("tls_key_file", parse::path);
@@ -38,7 +38,7 @@ fn expected(role: Role) -> (&'static str, &'static str) {
     match role {
         Role::Key => ("tls_key_file", "a file with the key of this node's certificate in PEM"),
         Role::Authorities => ("tls_ca_file", "a file with certificates of authorities in PEM"),
-        _ => ("tls_cert_file", "a file with this node's certificate in PEM, and those between it and its authority"),
+        _ => ("tls_cert_file", "a file with this node's certificate in PEM, followed by its intermediates"),
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct RawRefusal {
 pub(super) const TOO_MANY: RawRefusal = RawRefusal {
     status: "503 Service Unavailable",
     header: "retry-after: 1\r\n",
-    problem: r#"{"type":"/problems/overloaded","title":"Too much at once","status":503,"detail":"this node has as many connections as it may have (CAUSEWAY_MAX_CONNECTIONS)","setting":"CAUSEWAY_MAX_CONNECTIONS"}"#,
+    problem: r#"{"type":"/problems/overloaded","title":"Too much at once","status":503,"detail":"this node has reached its connection limit (CAUSEWAY_MAX_CONNECTIONS)","setting":"CAUSEWAY_MAX_CONNECTIONS"}"#,
 };
 
 pub(super) const TLS_NEEDED: RawRefusal = RawRefusal {

@@ -31,7 +31,7 @@ pub(super) enum AcceptedStream {
     Closed,
 }
 
-/// Performs the handshake, which may take `within`. `write_timeout` is that of [`WriteDeadline`].
+/// Performs the handshake, which may take `within`. `write_timeout` is passed to [`WriteDeadline`].
 pub(super) async fn begin(
     stream: TcpStream,
     config: Arc<ServerConfig>,

@@ -32,7 +32,7 @@ struct Worker {
 }
 
 impl Workers {
-    /// Starts this many threads, but at least one. Each also runs a task `background` the connections.
+    /// Starts this many threads, but at least one. Each also runs the task that `background` returns.
     pub fn start<F: Future<Output = ()> + Send + 'static>(
         count: usize,
         background: impl Fn() -> F,

@@ -1,7 +1,7 @@
 //! Limits how slowly a client may read its answers, since unread bytes hold memory here and in the kernel.
 //!
-//! When a write has to wait, a deadline begins: [`MIN_PROGRESS_BYTES`] must be sent before it, and again before the next one,
-//! until everything is written. Must not cost anything while writes don't wait.
+//! When a write has to wait, a deadline begins: [`MIN_PROGRESS_BYTES`] must be sent before it, and again before the
+//! next one, until everything is written. Must not cost anything while writes don't wait.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

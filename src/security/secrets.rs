@@ -167,7 +167,7 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (Cl
 }
 
 fn invalid_gauge(name: &str, what: &str, registry: &Registry) -> IntGauge {
-    gauge(name, &format!("1 while the file with {what} can't be used, and what it had before is in force."), registry)
+    gauge(name, &format!("1 while the file with {what} is invalid, and the node uses its previous content."), registry)
 }
 
 fn gauge(name: &str, help: &str, registry: &Registry) -> IntGauge {
@@ -260,7 +260,7 @@ impl FileWatch {
 /// Logs the names of the tokens in force.
 fn log_tokens(what: &str, tokens: &Tokens) {
     let names = tokens.names().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(",");
-    tracing::info!(names, "{what}: there are those of {names}");
+    tracing::info!(names, "{what}: the accepted tokens are {names}");
 }
 
 /// Logs the names of the keys in force.
@@ -270,8 +270,8 @@ fn log_keys(what: &str, keyring: &Keyring) {
     tracing::info!(keys, signing, "{what}: this node signs with {signing} and accepts {keys}");
     if keyring.accepts_unsigned() {
         tracing::warn!(
-            "the file with the cluster's secrets has a line 'none': whoever reaches this node's port for peers is believed \
-             without proof, until that line is gone"
+            "the file with the cluster's secrets has a line 'none': until you remove it, this node accepts unsigned \
+             requests from anybody who can reach its peer port"
         );
     }
 }
@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(message(b"# nothing\n\n"), "has no secret");
         assert_eq!(message(b"none\n"), "has no secret");
         assert_eq!(message(b"\nhunter2\n"), "has a secret of 7 characters in line 2; at least 32 are needed");
-        assert_eq!(message(format!("{ONE}\n\n {ONE}\n").as_bytes()), "says the same in line 3 as in one before it");
+        assert_eq!(message(format!("{ONE}\n\n {ONE}\n").as_bytes()), "repeats an earlier line in line 3");
         assert_eq!(message(&vec![b'x'; 70 << 10]), "has more than 65536 bytes");
         assert!(message(&[0xff; 40]).starts_with("is neither UTF-8 nor UTF-16"));
         assert!(read(&directory.path().join("none")).unwrap_err().to_string().starts_with("can't be read: No such"));

@@ -57,7 +57,12 @@ fn everything_that_is_wrong_with_the_files_is_told() {
             &["CAUSEWAY_TLS_CERT_FILE is '.*node.pem': expected that CAUSEWAY_TLS_KEY_FILE is set"][..],
         ),
         ("", "key.pem", "", &["CAUSEWAY_TLS_KEY_FILE is '.*key.pem': expected that CAUSEWAY_TLS_CERT_FILE is set"]),
-        ("node.pem", "other.pem", "", &["CAUSEWAY_TLS_KEY_FILE is.*; it has another key than that of the certificate"]),
+        (
+            "node.pem",
+            "other.pem",
+            "",
+            &["CAUSEWAY_TLS_KEY_FILE is.*; it has a key that does not match the certificate"],
+        ),
         ("text", "node.pem", "", &["TLS_CERT_FILE.*; it has no certificate in PEM", "it has no private key in PEM"]),
         ("cut.pem", "key.pem", "", &["TLS_CERT_FILE.*; it has a certificate that can't be read: "]),
         ("strange.pem", "key.pem", "", &["TLS_CERT_FILE.*; it has a certificate that can't be read: "]),

@@ -22,8 +22,8 @@ pub async fn watch(metrics: Arc<NodeMetrics>) {
         match clock.check(metrics.newest_timestamp(), wall_now()) {
             Some(ClockChange::Behind { seconds }) => tracing::warn!(
                 seconds,
-                "this node's clock is {seconds} s behind its newest write; was it set back? Until it has caught up, all that \
-                 is written here gets the time of that write"
+                "this node's clock is {seconds} s behind its newest write; was it set back? Until the clock catches \
+                 up, new writes get the timestamp of that write"
             ),
             Some(ClockChange::CaughtUp) => tracing::info!("this node's clock has caught up with its newest write"),
             None => {}

@@ -1,12 +1,11 @@
 //! Metrics of one node, for Prometheus: docs/metrics.md lists the metrics of all modules.
 //!
-//! [`NodeMetrics`] counts events as the node's [`Observer`]; `collector` reads states when Prometheus asks. Both use a
-//! registry that `main` makes for each node. [`process`] adds what the process uses of its machine. [`watches`] logs
-//! when a limit is reached and when that is over.
+//! [`NodeMetrics`] is an [`Observer`] of the node and counts its events. `collector` reads the node's current state at
+//! each scrape. [`process`] adds memory, threads and open files. `main` creates the registry for all of them.
+//! [`watches`] logs when an overload or a lack of disk space begins and ends.
 //!
-//! Promises: counting returns at once and takes bounded memory. Labels have closed sets of values: peers their
-//! configured id or address, outcomes the words of `error.type`. Must not put a key, or anything else that a client
-//! chose, into a label.
+//! Counting never waits and takes bounded memory, because each label has a fixed set of values. For example, `peer` is
+//! a configured id or address. A label must never contain a key or any other text from a client.
 
 pub mod clock;
 mod collector;
@@ -26,11 +25,11 @@ use crate::node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
 use crate::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use collector::NodeCollector;
 
-/// Upper bounds in seconds: from the sync of a fast disk to one that hangs.
+/// Histogram buckets for commits. They cover fast disks and disks that hang.
 const COMMIT_SECONDS: [f64; 14] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 const COMMIT_OPS: [f64; 13] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 2048.0, 4096.0];
-/// Upper bounds in seconds, for clocks with milliseconds: from a nearby network to a partition of a day.
+/// Histogram buckets for replication. They range from the clock's resolution to a partition that lasts a day.
 const REPLICATION_SECONDS: [f64; 18] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 1800.0, 7200.0, 86400.0,
 ];
@@ -43,7 +42,7 @@ const UNIQUE: &str = "these are valid, and each node has a registry of its own";
 /// A configured peer.
 #[derive(Clone, Debug)]
 pub struct MeasuredPeer {
-    /// Its id, where that is configured.
+    /// The peer's id; `None` if only its port is configured.
     pub node: Option<NodeId>,
     pub address: String,
 }
@@ -55,12 +54,12 @@ impl MeasuredPeer {
     }
 }
 
-/// The configuration of a node, as far as metrics show it.
+/// The settings that appear in metrics.
 #[derive(Clone, Debug)]
 pub struct MetricsOptions {
     /// The configured peers, in the order of the configuration.
     pub peers: Vec<MeasuredPeer>,
-    /// How much may wait for the disk.
+    /// The limits for requests that wait for the disk.
     pub admission: AdmissionLimit,
     pub max_delivery_buffer_ops: usize,
     pub max_delivery_buffer_bytes: usize,
@@ -123,12 +122,12 @@ impl NodeMetrics {
         }
     }
 
-    /// The newest clock reading of any op that became visible in this run.
+    /// Returns the timestamp of the newest op that became visible since the start.
     fn newest_timestamp(&self) -> WallMs {
         WallMs(self.newest_timestamp.load(Ordering::Relaxed))
     }
 
-    /// Registers the metrics that are read from the node when Prometheus asks.
+    /// Registers the metrics that are read from the node at each scrape.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
         let newest_timestamp = self.newest_timestamp.clone();
         let collector = NodeCollector { handle, options, newest_timestamp, started: self.started };
@@ -149,7 +148,7 @@ fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometh
 impl Observer for NodeMetrics {
     fn visible(&self, visible: &Visible) {
         let timestamp = visible.op.hlc.wall();
-        // Check first whether a write is needed: ops from other nodes rarely have the newest reading.
+        // A load is cheaper than `fetch_max`, and ops from other nodes are rarely the newest.
         if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
             self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
         }

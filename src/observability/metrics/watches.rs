@@ -49,7 +49,7 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
                 None => {}
             }
         }
-        // The disk may be on a network that hangs. Errors are reported by what needs the disk.
+        // The disk may be on a network that hangs. The code that uses the disk reports its errors.
         let handle = node.clone();
         if let Ok(Ok(space)) = spawn_blocking(move || handle.disk_space()).await {
             disk.check(space);
@@ -93,7 +93,7 @@ impl OverloadWatch {
     }
 }
 
-/// Whether the disk has little room left.
+/// Logs when free disk space becomes low, and when it recovers.
 #[derive(Debug)]
 struct DiskWatch {
     /// With less free space, the node refuses writes.
@@ -107,7 +107,7 @@ impl DiskWatch {
         if !self.is_low && !is_free(space, LOW_PERCENT) {
             self.is_low = true;
             let then = match self.min_free {
-                0 => "a commit that finds no room makes this node read-only".to_owned(),
+                0 => "if the disk fills up, this node becomes read-only".to_owned(),
                 bytes => format!("with less than {} MiB writes are refused", bytes >> 20),
             };
             tracing::warn!(
@@ -130,10 +130,10 @@ fn is_free(space: DiskSpace, percent: u64) -> bool {
     u128::from(space.free) * 100 >= u128::from(space.size) * u128::from(percent)
 }
 
-/// Whether writes are refused because the disk has too little room for them.
+/// Logs when the node reaches its disk reserve and refuses writes, and when it accepts them again.
 #[derive(Debug, Default)]
 struct DiskReserveWatch {
-    /// When there was last too little room; `None` when that is over.
+    /// When the disk reserve was last reached; `None` after the recovery was logged.
     refused: Option<Instant>,
 }
 
@@ -145,7 +145,8 @@ impl DiskReserveWatch {
                     tracing::warn!(
                         free_bytes = free,
                         min_free_bytes = min_free,
-                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads go on",
+                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads still \
+                         work",
                         free >> 20,
                         min_free >> 20
                     );

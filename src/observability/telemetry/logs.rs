@@ -24,7 +24,7 @@ pub enum LogFormat {
 }
 
 /// Returns a subscriber that writes log lines and passes spans to `tracer`. `filter` selects the lines, such as `info`
-/// or `causeway=debug,warn`. Also returns a message for each odd part of the filter.
+/// or `causeway=debug,warn`. Also returns a message for each invalid part of the filter.
 pub fn subscriber<W>(
     filter: &str,
     format: LogFormat,
@@ -61,7 +61,7 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
     metadata.is_span() && metadata.target().starts_with("causeway")
 }
 
-/// Parses a filter and describes its odd parts. If there are any, `info` applies where no other part does.
+/// Parses a filter and describes its invalid parts. If there are any, `info` applies where no other part does.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
     let (mut targets, mut default, mut warnings) = (Targets::new(), None, Vec::new());
     for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
@@ -116,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the level of this program, that of another module, and the number of odd parts.
+    /// Returns the level of this program, that of another module, and the number of invalid parts.
     fn levels(filter: &str) -> (Option<Level>, Option<Level>, usize) {
         let (targets, unusable) = targets(filter);
         let levels = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];

@@ -78,7 +78,7 @@ pub struct Telemetry {
 
 /// Counts the spans that were lost for one reason.
 fn lost(reason: &str) -> IntCounter {
-    let about = Opts::new("causeway_spans_lost_total", "Spans that were not exported, by why.");
+    let about = Opts::new("causeway_spans_lost_total", "Spans that were not exported, by reason.");
     IntCounter::with_opts(about.const_label("reason", reason)).expect("the name and the label are valid")
 }
 

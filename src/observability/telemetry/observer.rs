@@ -66,7 +66,7 @@ impl TelemetryObserver {
 
     fn note_failure(&self, attempt: &PushAttempt) {
         let Some((error_type, message)) = &attempt.error else { return };
-        tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "a try to reach a peer failed");
+        tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "an attempt to reach a peer failed");
         let failure = AttemptFailure { address: attempt.address.to_string(), error_type, message: message.clone() };
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).insert(attempt.link, failure);
     }
@@ -78,8 +78,8 @@ impl TelemetryObserver {
             None => drop(removed.remove(&attempt.link)),
             Some((error_type, message)) if *error_type == REMOVED && removed.insert(attempt.link) => tracing::warn!(
                 address = &*attempt.address,
-                "{message}: it takes nothing from this node any more. If that is right, stop this node; else take its \
-                 id out of CAUSEWAY_REMOVED there"
+                "{message}: it refuses this node's writes. If that is intended, stop this node. Otherwise remove this \
+                 node's id from the peer's CAUSEWAY_REMOVED"
             ),
             Some(_) => {}
         }
@@ -133,13 +133,12 @@ impl Observer for TelemetryObserver {
             (true, true) => tracing::warn!(
                 twin = node.0,
                 "another living process has the id of this node, {node}: a copy of its data was started, or a second \
-                 node was given that id; the writes of both are kept, but stop one of them, and give it an id and data \
-                 of its own if it is to run"
+                 node was given that id. The writes of both are kept. Stop one of them; to run it again, give it a new \
+                 id and an empty data directory"
             ),
             (true, false) => tracing::warn!(
                 twin = node.0,
-                "two living processes have the id {node}: see which of them should not, and stop it; the writes of \
-                 both are kept"
+                "two living processes have the id {node}: stop the duplicate. The writes of both are kept"
             ),
             (false, _) => tracing::info!(twin = node.0, "no two processes have the id {node} any more"),
         }
@@ -164,8 +163,8 @@ impl Observer for TelemetryObserver {
     fn unknown_member(&self, node: NodeId) {
         tracing::warn!(
             node = node.0,
-            "node {node} pushes to this node and is not in its CAUSEWAY_PEERS: what it brings is taken, and nothing is \
-             sent to it from here; `causeway members` shows which nodes have it in their lists"
+            "node {node} pushes to this node and is not in its CAUSEWAY_PEERS: this node accepts its writes and sends \
+             it none. `causeway members` shows which nodes list it"
         );
     }
 
@@ -179,7 +178,7 @@ impl Observer for TelemetryObserver {
                 ops,
                 bytes = view.waiting_bytes,
                 waits_for,
-                "the delivery buffer is full: more ops are refused until some of those came that the {ops} in it wait for"
+                "the delivery buffer is full: {ops} ops wait for dependencies; the node refuses more until some arrive"
             );
         } else {
             let seconds = since.take().map_or(0.0, |since| since.elapsed().as_secs_f64());

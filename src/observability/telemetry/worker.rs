@@ -160,7 +160,7 @@ impl LostEvents {
         let lost = self.count.get() - self.logged;
         if lost > 0 && self.at.is_none_or(|at| at.elapsed() >= LOST_LOG_INTERVAL) {
             (self.logged, self.at) = (self.logged + lost, Some(Instant::now()));
-            tracing::warn!(lost, "spans can't keep up with the load: those of {lost} events are left out");
+            tracing::warn!(lost, "spans can't keep up with the load: the node dropped {lost} events");
         }
     }
 }

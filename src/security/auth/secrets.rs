@@ -33,7 +33,7 @@ pub enum InvalidSecrets {
         line: usize,
         characters: usize,
     },
-    #[error("says the same in line {line} as in one before it")]
+    #[error("repeats an earlier line in line {line}")]
     Twice {
         /// Counted from 1.
         line: usize,

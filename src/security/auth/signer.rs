@@ -34,9 +34,9 @@ pub struct SignedCall {
 pub enum UnverifiedAnswer {
     #[error("is not signed")]
     Unsigned,
-    #[error("is not the one that was signed")]
+    #[error("does not match its signature")]
     WrongMac,
-    #[error("has no challenge in it")]
+    #[error("contains no challenge")]
     NoChallenge,
 }
 

@@ -124,7 +124,7 @@ impl Tokens {
             let wrong = |what| InvalidTokens::Line { line: index + 1, what };
             let grant = line(text).map_err(wrong)?;
             if tokens.insert(grant.hash, Arc::new(grant)).is_some() {
-                return Err(wrong("the same hash as in one before it"));
+                return Err(wrong("a duplicate hash"));
             }
         }
         match tokens.len() {
@@ -155,7 +155,7 @@ impl fmt::Debug for Tokens {
 fn line(text: &str) -> Result<Grant, &'static str> {
     let parts: Vec<&str> = text.split_whitespace().collect();
     let [name, scopes, prefixes, hash] = parts[..] else {
-        return Err("other than the four parts NAME SCOPES PREFIXES HASH");
+        return Err("more or fewer fields than NAME SCOPES PREFIXES HASH");
     };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {
@@ -191,7 +191,7 @@ fn from_hex(text: &str) -> Option<TokenHash> {
 /// Parses a prefix. Patterns and quoted strings are refused, since no key begins with their `*` or quotes.
 fn prefix(text: &str) -> Result<String, &'static str> {
     if text != ALL && text.ends_with(ALL) {
-        return Err("a prefix that ends with '*': cart/ stands for all keys that begin so (%2A for a '*' in keys)");
+        return Err("a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys)");
     }
     if ['"', '\''].iter().any(|quote| text.len() > 1 && text.starts_with(*quote) && text.ends_with(*quote)) {
         return Err("a prefix in quotes: write it without them (%22 and %27 for quotes in keys)");
@@ -310,8 +310,8 @@ mod tests {
         let hash = "5f".repeat(32);
         for (line, what) in [
             (String::new(), "has no token"),
-            (format!("a read {hash}"), "has other than the four parts NAME SCOPES PREFIXES HASH in line 1"),
-            (format!("a read * {hash} x"), "has other than the four parts NAME SCOPES PREFIXES HASH in line 1"),
+            (format!("a read {hash}"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
+            (format!("a read * {hash} x"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
             (format!("ü read * {hash}"), "has a name that is not 1 to 64 letters, digits, '.', '_' or '-' in line 1"),
             (format!("causeway_{} read * {hash}", "x".repeat(43)), "has a token in the place of its name in line 1"),
             (format!("a read,all * {hash}"), "has a scope that is not read, write, status or admin in line 1"),
@@ -320,7 +320,8 @@ mod tests {
             (format!("a read x,* {hash}"), "has a prefix that can't be decoded in line 1"),
             (
                 format!("a read cart/* {hash}"),
-                "has a prefix that ends with '*': cart/ stands for all keys that begin so (%2A for a '*' in keys) in line 1",
+                "has a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys) in \
+                 line 1",
             ),
             (
                 format!("a read \"cart/\" {hash}"),
@@ -330,7 +331,7 @@ mod tests {
             (format!("a read %ff {hash}"), "has a prefix that can't be decoded in line 1"),
             (format!("a read x%2 {hash}"), "has a prefix that can't be decoded in line 1"),
             ("a read * causeway_token".to_owned(), "has a hash that is not 64 hexadecimal digits in line 1"),
-            (format!("a read * {hash}\nb read * {hash}"), "has the same hash as in one before it in line 2"),
+            (format!("a read * {hash}\nb read * {hash}"), "has a duplicate hash in line 2"),
         ] {
             assert_eq!(Tokens::parse(&line).unwrap_err().to_string(), what, "{line}");
         }

@@ -24,23 +24,23 @@ pub struct RejectedRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
-    #[error("this node has a secret, and the request is signed with none")]
+    #[error("this node has a secret, and the request is not signed")]
     SecretMissing,
-    #[error("this node has no secret, and the request is signed with one")]
+    #[error("this node has no secret, and the request is signed")]
     NoSecret,
-    #[error("this node does not know the secret that the request is signed with, or is of another cluster (key {0})")]
+    #[error("the request is signed with an unknown secret, or for another cluster (key {0})")]
     UnknownKey(KeyId),
-    #[error("the header that signs the request can't be read")]
+    #[error("the request signature is malformed")]
     Malformed,
-    #[error("the request is not the one that was signed")]
+    #[error("the request does not match its signature")]
     WrongMac,
     /// Signed for another process. The sender then asks for the challenge of this one.
-    #[error("the request is meant for another process, or for one that ran here before")]
+    #[error("the request is signed for another process, or for this node before its restart")]
     OtherChallenge,
     /// Also covers a request that is too old for the replay filter.
-    #[error("the request came before")]
+    #[error("the request is a replay")]
     Replayed,
-    #[error("the body of the request is not the one that was signed")]
+    #[error("the body does not match the request signature")]
     BodyAltered,
 }
 

@@ -66,7 +66,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
     let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
     let expires = gauge(
         "causeway_tls_certificate_expires_timestamp_seconds",
-        "When the certificate in force expires, since the Unix epoch; 0 without one.",
+        "When the current certificate expires, as Unix time; 0 without one.",
         registry,
     );
     let tls = ActiveTls::new(material.clone());

@@ -46,7 +46,8 @@ fn verifier(authorities: &TrustedAuthorities) -> Arc<dyn ClientCertVerifier> {
     builder.build().expect("there is an authority, and no list of what is revoked")
 }
 
-/// Returns the configuration of a listener. With `client_auth`, the other side must show a certificate of these authorities.
+/// Returns the configuration of a listener. With `client_auth`, the other side must show a certificate of these
+/// authorities.
 pub(super) fn server_config(
     identity: &CertifiedIdentity,
     client_auth: Option<&TrustedAuthorities>,
@@ -78,7 +79,7 @@ pub enum ServerTrust<'a> {
     Anybody,
 }
 
-/// Returns the configuration for calls. If the server asks for a certificate, the call shows `identity`.
+/// Returns the configuration for calls. If the server asks for a certificate, the client presents `identity`.
 pub fn calls(trust: ServerTrust<'_>, identity: Option<&CertifiedIdentity>) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder.expect(BOTH_VERSIONS);

@@ -34,7 +34,7 @@ pub enum InvalidTlsFile {
     NoKey,
     #[error("has a private key that can't be used: {0}")]
     BadKey(String),
-    #[error("has another key than that of the certificate")]
+    #[error("has a key that does not match the certificate")]
     OtherKey,
 }
 
@@ -116,7 +116,7 @@ fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",
         pem::Error::IllegalSectionStart { .. } => "a BEGIN line is not alone on its line, or is cut short",
-        pem::Error::Base64Decode(_) => "what is between BEGIN and END is not base64",
+        pem::Error::Base64Decode(_) => "the text between BEGIN and END is not base64",
         pem::Error::NoItemsFound => "there is no section of that kind",
         _ => "it can't be read",
     }
@@ -169,7 +169,7 @@ impl Validity {
         };
         if now > self.not_after {
             Some(format!(
-                "this node's certificate has EXPIRED, at {}: nobody who checks it will connect",
+                "this node's certificate has EXPIRED, at {}: clients and peers that verify it can't connect",
                 shown(self.not_after)
             ))
         } else if now < self.not_before {

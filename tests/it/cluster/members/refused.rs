@@ -53,7 +53,7 @@ async fn a_removed_node_is_refused_and_told_why_and_what_it_wrote_is_kept() {
     let told = async || (peer(&node2, 0).await["why"] == "node 0 names this node as removed").then_some(());
     until(told, async || node2.status().await.to_string()).await;
     let log = group.log(2);
-    assert_eq!(lines(&log, "it takes nothing from this node any more"), 1, "{log}");
+    assert_eq!(lines(&log, "it refuses this node's writes"), 1, "{log}");
     let status = ask(group.port(2), &["status"]).printed();
     assert!(status.contains("node 0 names this node as removed"), "{status}");
 
