@@ -91,15 +91,6 @@ pub const SETTINGS: &[Setting] = &[
     setting("max_key_bytes", Some("1024"), "Longest key"),
     setting("max_value_bytes", Some("1048576"), "Longest value"),
     setting("max_request_bytes", Some("8388608"), "Longest request body, at most 33554432"),
-    setting("max_entries", Some("10000"), "Maximum number of entries in a write"),
-    setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
-    setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
-    setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
-    setting(
-        "max_waiting_ms",
-        Some("25"),
-        "If writes wait longer than this on average, fewer than CAUSEWAY_MAX_WAITING may wait",
-    ),
     setting(
         "resolve",
         Some("arrival"),
@@ -111,8 +102,6 @@ pub const SETTINGS: &[Setting] = &[
         "How long a client's connection may be idle; must be longer than in load balancers and connection pools",
     ),
     setting("max_connections", Some("4096"), "Maximum open connections on each port"),
-    setting("max_bodies_bytes", Some("100663296"), "Memory limit for the bodies of all requests in progress"),
-    setting("max_answers_bytes", Some("67108864"), "Memory limit for large answers that clients have not read yet"),
     setting("min_free_bytes", Some("1073741824"), "Disk reserve: with less free space, writes are refused; 0: none"),
     setting(
         "log_max_bytes",
@@ -124,6 +113,18 @@ pub const SETTINGS: &[Setting] = &[
         Some("201326592"),
         "Memory for caches: 3/8 for frequently read keys, 3/8 for the versions of keys, 1/4 for blocks of the storage engine",
     ),
+    // Tuning: few deployments need the rest.
+    setting("max_entries", Some("10000"), "Maximum number of entries in a write"),
+    setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
+    setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
+    setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
+    setting(
+        "max_waiting_ms",
+        Some("25"),
+        "If writes wait longer than this on average, fewer than CAUSEWAY_MAX_WAITING may wait",
+    ),
+    setting("max_bodies_bytes", Some("100663296"), "Memory limit for the bodies of all requests in progress"),
+    setting("max_answers_bytes", Some("67108864"), "Memory limit for large answers that clients have not read yet"),
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(
