@@ -157,7 +157,7 @@ async fn files_that_can_not_be_used_change_nothing_and_are_told() {
     assert_eq!((expires().await, bad().await), (67_090_118_400.0, 0.0), "the year 4096");
     let key = fs::read(&world.files.key).unwrap();
     fs::write(&world.files.key, world.authority.issue().key).unwrap();
-    let said = "has another key than that of the certificate: those of before stay in force";
+    let said = "has a key that does not match the certificate: those of before stay in force";
     until(async || node.log().contains(said).then_some(()), async || node.log()).await;
     assert_eq!(bad().await, 1.0);
     let fresh = || Api::over_tls(world.port, &[world.authority.pem()]);

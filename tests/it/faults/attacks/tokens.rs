@@ -269,7 +269,7 @@ async fn tokens_are_exchanged_under_writes_without_one_that_fails() {
     assert_eq!(world.ask(Some(&world.shop.token), "GET", "/read?key=cart/1", None).await.status, 401);
     // An invalid file is ignored and logged.
     fs::write(&world.path, &next.token).unwrap();
-    let said = "the file with the tokens of clients has other than the four parts";
+    let said = "the file with the tokens of clients has more or fewer fields than";
     until(async || world.node.log().contains(said).then_some(()), async || world.node.log()).await;
     goes_on().await;
     *token.lock().unwrap() = None;
