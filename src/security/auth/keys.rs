@@ -116,7 +116,7 @@ impl Keyring {
 }
 
 /// The keyring of a running node, replaced when its file changes. Cheap to clone: all clones share it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SharedKeyring(Arc<ArcSwap<Keyring>>);
 
 impl SharedKeyring {
@@ -136,5 +136,11 @@ impl SharedKeyring {
 impl Default for SharedKeyring {
     fn default() -> Self {
         Self::new(Keyring::unsigned())
+    }
+}
+
+impl fmt::Debug for SharedKeyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.current().fmt(f)
     }
 }
