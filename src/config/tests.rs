@@ -28,10 +28,8 @@ fn arguments(id: &str, port: &str, peer_ports: &str) -> ConfigSources {
 }
 
 fn file(text: &str) -> (NamedTempFile, ConfigSources) {
-    let mut file = NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
-    let input = environment(&[("CAUSEWAY_CONFIG", file.path().to_str().unwrap())]);
-    (file, input)
+    let (file, path) = temporary_file(text);
+    (file, environment(&[("CAUSEWAY_CONFIG", &path)]))
 }
 
 fn problems(input: &ConfigSources) -> Vec<String> {
@@ -278,7 +276,7 @@ fn peers_are_served_where_a_name_points_to() {
 
 const SECRET: &str = "a secret that is long enough for anybody";
 
-fn secret_file(text: &str) -> (NamedTempFile, String) {
+fn temporary_file(text: &str) -> (NamedTempFile, String) {
     let mut file = NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     let path = file.path().to_str().unwrap().to_owned();
@@ -303,7 +301,7 @@ fn without_a_secret_only_this_machine_is_listened_to() {
         ("CAUSEWAY_PEER_LISTEN", "node0.replication:7000"),
         ("CAUSEWAY_PEER_LISTEN", "localhost.example.com:7000"),
     ];
-    let (_file, path) = secret_file(SECRET);
+    let (_file, path) = temporary_file(SECRET);
     for (key, address) in open {
         let listed = problems(&on(key, address));
         assert_eq!(listed.len(), 1, "{listed:?}");
@@ -322,11 +320,11 @@ fn without_a_secret_only_this_machine_is_listened_to() {
 
 #[test]
 fn secrets_are_read_at_the_start_and_never_shown() {
-    let (_file, path) = secret_file(&format!("# of the cluster\n{SECRET}\n"));
+    let (_file, path) = temporary_file(&format!("# of the cluster\n{SECRET}\n"));
     let config = load(&node0(&[("CAUSEWAY_SECRET_FILE", &path)])).unwrap();
     assert_eq!(config.secrets.as_ref().unwrap().0.to_str(), Some(&*path));
     assert!(!format!("{config:?}").contains("long enough"));
-    let (_short, short) = secret_file("hunter2");
+    let (_short, short) = temporary_file("hunter2");
     let listed = problems(&node0(&[("CAUSEWAY_SECRET_FILE", &short), ("CAUSEWAY_MAX_ENTRIES", "x")]));
     assert_eq!(listed.len(), 2);
     let expected = format!(
@@ -341,7 +339,7 @@ fn secrets_are_read_at_the_start_and_never_shown() {
 
 #[test]
 fn tokens_protect_what_is_for_clients_alone() {
-    let (_file, path) = secret_file(&format!("shop read * {}\n", "5f".repeat(32)));
+    let (_file, path) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
     let open = [("CAUSEWAY_TOKENS_FILE", &*path), ("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
     let with = |peers: &'static str| node0(&[&open[..], &[("CAUSEWAY_PEER_LISTEN", peers)]].concat());
     let config = load(&with("localhost:7000")).unwrap();
@@ -352,7 +350,7 @@ fn tokens_protect_what_is_for_clients_alone() {
         "peers are served there, too: {listed:?}"
     );
     assert!(listed[1].starts_with("CAUSEWAY_PEER_LISTEN is"), "{listed:?}");
-    let (_bad, bad) = secret_file("shop read * causeway_secret");
+    let (_bad, bad) = temporary_file("shop read * causeway_secret");
     let listed = problems(&node0(&[("CAUSEWAY_TOKENS_FILE", &bad)]));
     assert!(listed.len() == 1 && listed[0].contains("it has a hash that is not 64"), "{listed:?}");
     assert!(!listed[0].contains("causeway_secret"));
