@@ -5,25 +5,22 @@ use super::{PeerListen, peers};
 use crate::causality::NodeId;
 
 const EXPECTED: &str =
-    "names without a port, such as kv.example.com, or .example.com for all that end so, or * for any";
+    "names without a port, such as kv.example.com, or .example.com for all its subdomains, or * for any name";
 
 /// Returns the configured names, and the node's own names in `CAUSEWAY_PEER_LISTEN` and `CAUSEWAY_PEERS`. Returns
-/// `None` if it noted a problem.
+/// `None` after recording a problem.
 pub(super) fn take(
     values: &mut MergedValues,
     own: Option<NodeId>,
     peer_listen: Option<&PeerListen>,
 ) -> Option<Vec<String>> {
     let mut hosts = values.optional_list("hosts", EXPECTED)?;
-    let wrong: Vec<String> = hosts.iter().filter(|host| !is_name(host)).cloned().collect();
-    for host in &wrong {
-        values.invalid_part::<()>("hosts", host, EXPECTED);
-    }
+    values.check_each("hosts", &hosts, |host| is_name(host).then_some(()).ok_or(EXPECTED))?;
     if let Some(PeerListen::Name { host, .. }) = peer_listen {
         hosts.push(host.clone());
     }
     hosts.extend(own.and_then(|own| peers::host_of(values, own)));
-    wrong.is_empty().then_some(hosts)
+    Some(hosts)
 }
 
 fn is_name(text: &str) -> bool {

@@ -1,10 +1,9 @@
-//! The configuration: defaults, overridden by the file, by the environment, and by command-line arguments, in this
-//! order.
+//! The configuration has four layers: defaults, file, environment, command line. Each overrides the ones before it.
 //!
-//! [`load`] returns one [`Config`]. `main` splits it into small option structs and hands each part only its own.
+//! [`load`] returns one [`Config`]. `main` splits it into small option structs for the parts of the node.
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
-//! and what was expected. Nothing is guessed: `007` is not 7, and an unknown name is a problem. This module must not
-//! know the parts that it configures.
+//! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error. This module must not
+//! import the parts that it configures.
 
 mod hosts;
 mod layers;
@@ -33,7 +32,6 @@ use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::TlsFiles;
 use crate::security::tls::TlsMaterial;
 use layers::MergedValues;
-use parse::IntegerRange;
 
 /// The configuration of a node.
 #[derive(Clone, Debug)]
@@ -73,7 +71,7 @@ pub struct Config {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
-    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for data that writes need,
+    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for the versions of keys,
     /// and the rest for blocks of the storage engine.
     pub cache_bytes: u64,
     /// The file with the cluster's secrets, and its content at the start.
@@ -99,9 +97,8 @@ pub enum PeerListen {
         /// If set, the node drops connections whose local address is outside this subnet.
         subnet: Option<IpNet>,
     },
-    /// On all addresses, but the node keeps a connection only if the name currently resolves to the connection's local
-    /// address. A name that exists in one network thus excludes connections over other networks, even after addresses
-    /// have changed.
+    /// At the addresses of a host name. The node listens on all addresses, and drops a connection unless the name
+    /// resolves to its local address. So peers can use only the name's network, even if addresses change.
     Name { host: String, port: u16 },
 }
 
@@ -127,7 +124,7 @@ pub struct Limits {
     pub request_bytes: usize,
     /// How many entries a write may have.
     pub entries: usize,
-    /// How many siblings of a key a client may create by writes with a context.
+    /// How many siblings a key may have after a write with a causal context.
     pub siblings: usize,
 }
 
@@ -136,7 +133,7 @@ pub struct Limits {
 pub struct AdmissionBounds {
     /// How many writes and pushes may wait at once.
     pub requests: usize,
-    /// How many bytes of keys and values these may have together.
+    /// How many bytes of keys and values the waiting requests may have together.
     pub bytes: usize,
     /// If writes wait longer than this on average, in milliseconds, the node lets fewer requests wait.
     pub ms: u64,
@@ -147,7 +144,7 @@ pub struct AdmissionBounds {
 pub struct Replication {
     /// If a peer receives no ops of a third node for this long, this node forwards them.
     pub forward_after_ms: u64,
-    /// How long a peer's statement stays valid. Then this node sends a digest to ask for a new one.
+    /// How often this node asks an idle peer which ops it has.
     pub digest_interval_ms: u64,
     /// How many ops may wait in the delivery buffer.
     pub delivery_buffer_ops: usize,
@@ -163,77 +160,63 @@ const LONGEST_KEY_BYTES: u64 = 65_534;
 /// Reads and checks the whole configuration, including the file that `CAUSEWAY_CONFIG` names.
 pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
     let mut values = MergedValues::collect(input);
-    let node = values.number("node_id", IntegerRange::new(0, u32::MAX.into())).map(|id| NodeId(id as u32));
+    let config = take_config(&mut values, input.terminal);
+    values.finish(config)
+}
+
+fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
+    let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::cluster);
-    let listen = take_listen(&mut values);
-    let peer_listen = take_peer_listen(&mut values);
+    let listen = take_listen(values);
+    let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
         Some(PeerListen::Name { port, .. }) => Some(*port),
         Some(PeerListen::WithClients) => listen.map(|address| address.port()),
         None => None,
     };
-    let mut warnings = std::mem::take(&mut values.warnings);
-    let tls = tls::take(&mut values);
-    let protection = protection::take(&mut values);
+    let tls = tls::take(values);
+    let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
-        protection.check(&mut values, listen, peer_listen.as_ref(), tls, &mut warnings);
+        protection.check(values, listen, peer_listen.as_ref(), tls);
     }
-    let peers = peers::take(&mut values, node, own_port, tls.as_ref(), &mut warnings);
-    let removed = peers::take_removed(&mut values, node, peers.as_deref());
-    let hosts = hosts::take(&mut values, node, peer_listen.as_ref());
+    let peers = peers::take(values, node, own_port, tls.as_ref());
+    let removed = peers::take_removed(values, node, peers.as_deref());
+    let hosts = hosts::take(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
-    let log = values.text("log", |filter| Ok(filter.to_owned()));
-    let log_format = values.optional_text("log_format", parse::log_format);
-    let traces_url = values.optional_text("traces_url", parse::traces_url);
-    let limits = take_limits(&mut values);
-    let replication = take_replication(&mut values);
-    let waiting = take_waiting(&mut values);
-    let shows_newest = values.text("resolve", parse::resolve);
-    let keep_alive_ms = values.number("keep_alive_ms", IntegerRange::new(1_000, 3_600_000));
-    let max_connections = values.number("max_connections", IntegerRange::new(16, 1_000_000));
-    let max_bodies_bytes = values.number("max_bodies_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let max_answers_bytes = values.number("max_answers_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let min_free_bytes = values.number("min_free_bytes", IntegerRange::new(0, 1 << 44));
-    let max_log_bytes = values.number("log_max_bytes", IntegerRange::new(4 << 20, 1 << 44));
-    let cache_bytes = values.number("cache_bytes", IntegerRange::new(1 << 20, 1 << 40));
-
-    let config = (|| {
-        let (node, protection) = (node?, protection?);
-        Some(Config {
-            node,
-            cluster: cluster?,
-            peers: peers?,
-            removed: removed?,
-            listen: listen?,
-            peer_listen: peer_listen?,
-            data_dir: data_dir?.unwrap_or_else(|| PathBuf::from("causeway-data").join(node.to_string())),
-            log: log?,
-            log_format: log_format?.unwrap_or(if input.terminal { LogFormat::Pretty } else { LogFormat::Json }),
-            traces_url: traces_url?,
-            limits: limits?,
-            replication: replication?,
-            waiting: waiting?,
-            shows_newest: shows_newest?,
-            keep_alive_ms: keep_alive_ms?,
-            max_connections: max_connections? as usize,
-            max_bodies_bytes: max_bodies_bytes? as usize,
-            max_answers_bytes: max_answers_bytes? as usize,
-            min_free_bytes: min_free_bytes?,
-            max_log_bytes: max_log_bytes?,
-            cache_bytes: cache_bytes?,
-            secrets: protection.secrets,
-            tokens: protection.tokens,
-            tls: tls?,
-            hosts: hosts?,
-            warnings,
-        })
-    })();
-    values.finish(config)
+    let default_format = if terminal { LogFormat::Pretty } else { LogFormat::Json };
+    Some(Config {
+        log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
+        log_format: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(default_format),
+        traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
+        limits: take_limits(values),
+        replication: take_replication(values),
+        waiting: take_waiting(values),
+        shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
+        keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
+        max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
+        max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
+        max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
+        min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
+        max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
+        cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),
+        warnings: std::mem::take(&mut values.warnings),
+        // Read every setting before the first `?`, so that the user sees all problems at once.
+        node: node?,
+        cluster: cluster?,
+        peers: peers?,
+        removed: removed?,
+        listen: listen?,
+        peer_listen: peer_listen?,
+        data_dir: data_dir?.unwrap_or(PathBuf::from("causeway-data").join(node?.to_string())),
+        secrets: protection.as_ref()?.secrets.clone(),
+        tokens: protection?.tokens,
+        tls: tls?,
+        hosts: hosts?,
+    })
 }
 
-/// Returns only the address at which this node serves clients, and the file with the certificate that it shows there. A
-/// health check needs nothing else.
+/// Reads only the settings that a health check needs: the address for clients, and the path of the certificate.
 pub fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), ConfigProblems> {
     let mut values = MergedValues::collect(input);
     let listen = take_listen(&mut values);
@@ -258,39 +241,30 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
     }
 }
 
-fn take_limits(values: &mut MergedValues) -> Option<Limits> {
-    let key_bytes = values.number("max_key_bytes", IntegerRange::new(1, LONGEST_KEY_BYTES));
-    let value_bytes = values.number("max_value_bytes", IntegerRange::new(1, 32 << 20));
-    let request_bytes = values.number("max_request_bytes", IntegerRange::new(1 << 10, 32 << 20));
-    let entries = values.number("max_entries", IntegerRange::new(1, 1_000_000));
-    let siblings = values.number("max_siblings", IntegerRange::new(1, 10_000));
-    Some(Limits {
-        key_bytes: key_bytes? as usize,
-        value_bytes: value_bytes? as usize,
-        request_bytes: request_bytes? as usize,
-        entries: entries? as usize,
-        siblings: siblings? as usize,
-    })
+fn take_limits(values: &mut MergedValues) -> Limits {
+    Limits {
+        key_bytes: values.limit("max_key_bytes", 1..=LONGEST_KEY_BYTES) as usize,
+        value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
+        request_bytes: values.limit("max_request_bytes", 1 << 10..=32 << 20) as usize,
+        entries: values.limit("max_entries", 1..=1_000_000) as usize,
+        siblings: values.limit("max_siblings", 1..=10_000) as usize,
+    }
 }
 
-fn take_waiting(values: &mut MergedValues) -> Option<AdmissionBounds> {
-    let requests = values.number("max_waiting", IntegerRange::new(1, 1_000_000));
-    let bytes = values.number("max_waiting_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let ms = values.number("max_waiting_ms", IntegerRange::new(1, 600_000));
-    Some(AdmissionBounds { requests: requests? as usize, bytes: bytes? as usize, ms: ms? })
+fn take_waiting(values: &mut MergedValues) -> AdmissionBounds {
+    AdmissionBounds {
+        requests: values.limit("max_waiting", 1..=1_000_000) as usize,
+        bytes: values.limit("max_waiting_bytes", 1 << 20..=1 << 36) as usize,
+        ms: values.limit("max_waiting_ms", 1..=600_000),
+    }
 }
 
-fn take_replication(values: &mut MergedValues) -> Option<Replication> {
-    let forward_after_ms = values.number("forward_after_ms", IntegerRange::new(1, 600_000));
-    let digest_interval_ms = values.number("digest_interval_ms", IntegerRange::new(10, 600_000));
-    let delivery_buffer_ops = values.number("max_delivery_buffer_ops", IntegerRange::new(1, 100_000_000));
-    let delivery_buffer_bytes = values.number("max_delivery_buffer_bytes", IntegerRange::new(1 << 20, 1 << 36));
-    let state_bytes_per_second = values.number("state_max_bytes_per_second", IntegerRange::new(0, 1 << 40));
-    Some(Replication {
-        forward_after_ms: forward_after_ms?,
-        digest_interval_ms: digest_interval_ms?,
-        delivery_buffer_ops: delivery_buffer_ops? as usize,
-        delivery_buffer_bytes: delivery_buffer_bytes? as usize,
-        state_bytes_per_second: state_bytes_per_second?,
-    })
+fn take_replication(values: &mut MergedValues) -> Replication {
+    Replication {
+        forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
+        digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
+        delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
+        delivery_buffer_bytes: values.limit("max_delivery_buffer_bytes", 1 << 20..=1 << 36) as usize,
+        state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
+    }
 }

@@ -28,10 +28,8 @@ fn arguments(id: &str, port: &str, peer_ports: &str) -> ConfigSources {
 }
 
 fn file(text: &str) -> (NamedTempFile, ConfigSources) {
-    let mut file = NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
-    let input = environment(&[("CAUSEWAY_CONFIG", file.path().to_str().unwrap())]);
-    (file, input)
+    let (file, path) = temporary_file(text);
+    (file, environment(&[("CAUSEWAY_CONFIG", &path)]))
 }
 
 fn problems(input: &ConfigSources) -> Vec<String> {
@@ -84,7 +82,7 @@ fn the_command_line_of_the_reference() {
 fn an_own_port_that_is_not_listed_is_a_warning() {
     let config = load(&arguments("0", "8000", "8001")).unwrap();
     assert_eq!(peers(&config), [(None, "http://127.0.0.1:8001")]);
-    assert_eq!(config.warnings, ["PEER_PORTS lacks this node's own port 8000; it is taken as if it were there"]);
+    assert_eq!(config.warnings, ["PEER_PORTS lacks this node's own port 8000; the node adds it"]);
 }
 
 #[test]
@@ -134,7 +132,7 @@ fn removed_nodes_are_ids_that_are_not_in_the_list() {
     assert_eq!(
         problems(&node0(&[("CAUSEWAY_REMOVED", "0,1,x,5,5")])),
         [
-            "CAUSEWAY_REMOVED is '0': expected ids of other nodes: this is this node's own",
+            "CAUSEWAY_REMOVED is '0': expected ids of other nodes, not this node's own id",
             "CAUSEWAY_REMOVED is '1': expected ids that CAUSEWAY_PEERS does not have",
             "CAUSEWAY_REMOVED is 'x': expected ids of nodes, such as 3,4",
             "CAUSEWAY_REMOVED is '5': expected each id once",
@@ -187,9 +185,10 @@ fn what_must_be_set_is_named() {
         all,
         "2 problems in the configuration:\n  \
          - CAUSEWAY_NODE_ID is not set: expected a whole number from 0 to 4294967295, without leading zeros\n  \
-         - CAUSEWAY_PEERS is not set: expected all nodes, this one too, such as 0=http://node0:8000,1=http://node1:8000"
+         - CAUSEWAY_PEERS is not set: expected all nodes, including this one, such as 0=http://node0:8000,1=http://node1:8000"
     );
     assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", ""), TWO_NODES])).len(), 1, "empty counts as not set");
+    assert_eq!(problems(&environment(&[("CAUSEWAY_NODE_ID", "0")])).len(), 1, "a missing list is reported once");
 }
 
 #[test]
@@ -250,7 +249,7 @@ fn connections_stay_longer_than_balancers_keep_them() {
 fn the_list_of_nodes_must_hold_this_one() {
     let listed = problems(&environment(&[("CAUSEWAY_NODE_ID", "2"), TWO_NODES]));
     assert_eq!(listed.len(), 1);
-    assert!(listed[0].ends_with("expected this node's id, 2, in it too: the list is the same for all nodes"));
+    assert!(listed[0].ends_with("expected an entry for this node's id, 2: all nodes use the same list"));
 }
 
 #[test]
@@ -277,7 +276,7 @@ fn peers_are_served_where_a_name_points_to() {
 
 const SECRET: &str = "a secret that is long enough for anybody";
 
-fn secret_file(text: &str) -> (NamedTempFile, String) {
+fn temporary_file(text: &str) -> (NamedTempFile, String) {
     let mut file = NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     let path = file.path().to_str().unwrap().to_owned();
@@ -302,11 +301,11 @@ fn without_a_secret_only_this_machine_is_listened_to() {
         ("CAUSEWAY_PEER_LISTEN", "node0.replication:7000"),
         ("CAUSEWAY_PEER_LISTEN", "localhost.example.com:7000"),
     ];
-    let (_file, path) = secret_file(SECRET);
+    let (_file, path) = temporary_file(SECRET);
     for (key, address) in open {
         let listed = problems(&on(key, address));
         assert_eq!(listed.len(), 1, "{listed:?}");
-        let expected = format!("{key} is '{address}': expected an address of this machine alone");
+        let expected = format!("{key} is '{address}': expected a loopback address");
         assert!(listed[0].starts_with(&expected), "{listed:?}");
         assert!(listed[0].contains("CAUSEWAY_SECRET_FILE") && listed[0].contains("CAUSEWAY_INSECURE=1"), "{listed:?}");
         let warnings = load(&node0(&[(key, address), ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings;
@@ -321,16 +320,16 @@ fn without_a_secret_only_this_machine_is_listened_to() {
 
 #[test]
 fn secrets_are_read_at_the_start_and_never_shown() {
-    let (_file, path) = secret_file(&format!("# of the cluster\n{SECRET}\n"));
+    let (_file, path) = temporary_file(&format!("# of the cluster\n{SECRET}\n"));
     let config = load(&node0(&[("CAUSEWAY_SECRET_FILE", &path)])).unwrap();
     assert_eq!(config.secrets.as_ref().unwrap().0.to_str(), Some(&*path));
     assert!(!format!("{config:?}").contains("long enough"));
-    let (_short, short) = secret_file("hunter2");
+    let (_short, short) = temporary_file("hunter2");
     let listed = problems(&node0(&[("CAUSEWAY_SECRET_FILE", &short), ("CAUSEWAY_MAX_ENTRIES", "x")]));
     assert_eq!(listed.len(), 2);
     let expected = format!(
-        "CAUSEWAY_SECRET_FILE is '{short}': expected a file with a secret of at least 32 characters, or several, one a \
-         line; it has a secret of 7 characters in line 1; at least 32 are needed"
+        "CAUSEWAY_SECRET_FILE is '{short}': expected a file with a secret of at least 32 characters, or several, one \
+         per line; it has a secret of 7 characters in line 1; at least 32 are needed"
     );
     assert_eq!(listed[0], expected);
     let nowhere = problems(&node0(&[("CAUSEWAY_SECRET_FILE", "/nowhere/secrets"), ("CAUSEWAY_LISTEN", "0.0.0.0:1")]));
@@ -340,7 +339,7 @@ fn secrets_are_read_at_the_start_and_never_shown() {
 
 #[test]
 fn tokens_protect_what_is_for_clients_alone() {
-    let (_file, path) = secret_file(&format!("shop read * {}\n", "5f".repeat(32)));
+    let (_file, path) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
     let open = [("CAUSEWAY_TOKENS_FILE", &*path), ("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
     let with = |peers: &'static str| node0(&[&open[..], &[("CAUSEWAY_PEER_LISTEN", peers)]].concat());
     let config = load(&with("localhost:7000")).unwrap();
@@ -351,7 +350,7 @@ fn tokens_protect_what_is_for_clients_alone() {
         "peers are served there, too: {listed:?}"
     );
     assert!(listed[1].starts_with("CAUSEWAY_PEER_LISTEN is"), "{listed:?}");
-    let (_bad, bad) = secret_file("shop read * causeway_secret");
+    let (_bad, bad) = temporary_file("shop read * causeway_secret");
     let listed = problems(&node0(&[("CAUSEWAY_TOKENS_FILE", &bad)]));
     assert!(listed.len() == 1 && listed[0].contains("it has a hash that is not 64"), "{listed:?}");
     assert!(!listed[0].contains("causeway_secret"));

@@ -10,7 +10,7 @@ use crate::security::tls::TlsMaterial;
 /// The configured files, and their content.
 pub(super) type TlsSettings = (TlsFiles, Arc<TlsMaterial>);
 
-/// Reads all configured files. Returns `None` if it noted a problem.
+/// Reads all configured files. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<TlsSettings> {
     let certificate = values.optional_text("tls_cert_file", parse::path);
     let key = values.optional_text("tls_key_file", parse::path);
@@ -38,11 +38,11 @@ fn expected(role: Role) -> (&'static str, &'static str) {
     match role {
         Role::Key => ("tls_key_file", "a file with the key of this node's certificate in PEM"),
         Role::Authorities => ("tls_ca_file", "a file with certificates of authorities in PEM"),
-        _ => ("tls_cert_file", "a file with this node's certificate in PEM, and those between it and its authority"),
+        _ => ("tls_cert_file", "a file with this node's certificate in PEM, followed by its intermediates"),
     }
 }
 
 /// Whether a listener that serves only peers requires certificates from them.
-pub(super) fn asks((files, _): &TlsSettings) -> bool {
+pub(super) fn requires_peer_certificates((files, _): &TlsSettings) -> bool {
     files.identity.is_some() && files.authorities.is_some()
 }

@@ -1,7 +1,7 @@
 //! Limits how slowly a client may read its answers, since unread bytes hold memory here and in the kernel.
 //!
-//! When a write has to wait, a deadline begins: [`LEAST_BYTES`] must be sent before it, and again before the next one,
-//! until everything is written. Must not cost anything while writes don't wait.
+//! When a write has to wait, a deadline begins: [`MIN_PROGRESS_BYTES`] must be sent before it, and again before the
+//! next one, until everything is written. Must not cost anything while writes don't wait.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,39 +9,31 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 /// How much must be sent before a deadline. The kernel reports room only when there is much of it.
-const LEAST_BYTES: usize = 64 * 1024;
+const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// A connection whose writes fail when they make too little progress.
-pub(super) struct WriteDeadline<S> {
-    stream: S,
-    patience: Duration,
+pub(super) struct WriteDeadline {
+    pub(super) stream: TcpStream,
+    write_timeout: Duration,
     waiting: Option<StalledWrite>,
     /// Whether a write failed because the client read too little.
-    is_stuck: bool,
+    pub(super) is_stuck: bool,
 }
 
 /// The deadline of a write that had to wait.
 struct StalledWrite {
     deadline: Pin<Box<Sleep>>,
     /// Bytes that were sent since then.
-    taken: usize,
+    sent: usize,
 }
 
-impl<S> WriteDeadline<S> {
-    pub(super) fn new(stream: S, patience: Duration) -> Self {
-        Self { stream, patience, waiting: None, is_stuck: false }
-    }
-
-    pub(super) fn get_ref(&self) -> &S {
-        &self.stream
-    }
-
-    /// Whether a write failed because the client read too little.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.is_stuck
+impl WriteDeadline {
+    pub(super) fn new(stream: TcpStream, write_timeout: Duration) -> Self {
+        Self { stream, write_timeout, waiting: None, is_stuck: false }
     }
 
     fn after_write(&mut self, context: &mut Context<'_>, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -49,14 +41,14 @@ impl<S> WriteDeadline<S> {
             Poll::Ready(outcome) => {
                 let bytes = outcome.as_ref().map_or(0, |bytes| *bytes);
                 self.waiting.take_if(|waiting| {
-                    waiting.taken += bytes;
-                    waiting.taken >= LEAST_BYTES
+                    waiting.sent += bytes;
+                    waiting.sent >= MIN_PROGRESS_BYTES
                 });
                 wrote
             }
             Poll::Pending => {
-                let patience = self.patience;
-                let new = || StalledWrite { deadline: Box::pin(sleep(patience)), taken: 0 };
+                let write_timeout = self.write_timeout;
+                let new = || StalledWrite { deadline: Box::pin(sleep(write_timeout)), sent: 0 };
                 let waiting = self.waiting.get_or_insert_with(new);
                 if waiting.deadline.as_mut().poll(context).is_pending() {
                     return Poll::Pending;
@@ -68,13 +60,13 @@ impl<S> WriteDeadline<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WriteDeadline<S> {
+impl AsyncRead for WriteDeadline {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, to)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WriteDeadline<S> {
+impl AsyncWrite for WriteDeadline {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let wrote = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.after_write(context, wrote)

@@ -1,37 +1,35 @@
 //! Metrics of one node, for Prometheus: docs/metrics.md lists the metrics of all modules.
 //!
-//! [`NodeMetrics`] counts events as the node's [`Observer`]; `collector` reads states when Prometheus asks. Both use a
-//! registry that `main` makes for each node. [`process`] adds what the process uses of its machine. [`watches`] logs
-//! when a limit is reached and when that is over.
+//! [`NodeMetrics`] is an [`Observer`] of the node and counts its events. `collector` reads the node's current state at
+//! each scrape. [`process`] adds memory, threads and open files. `main` creates the registry for all of them.
+//! [`watches`] logs when an overload or a lack of disk space begins and ends.
 //!
-//! Promises: counting returns at once and takes bounded memory. Labels have closed sets of values: peers their
-//! configured id or address, outcomes the words of `error.type`. Must not put a key, or anything else that a client
-//! chose, into a label.
+//! Counting never waits and takes bounded memory, because each label has a fixed set of values. For example, `peer` is
+//! a configured id or address. A label must never contain a key or any other text from a client.
 
 pub mod clock;
 mod collector;
 pub mod process;
+mod scrape;
 pub mod watches;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use prometheus::{
-    Histogram, IntCounter, IntCounterVec, Registry, register_histogram_vec_with_registry,
-    register_histogram_with_registry, register_int_counter_vec_with_registry,
-};
+use prometheus::core::Collector;
+use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
 
 use crate::causality::{NodeId, WallMs};
 use crate::node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
 use crate::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use collector::NodeCollector;
 
-/// Upper bounds in seconds: from the sync of a fast disk to one that hangs.
+/// Histogram buckets for commits. They cover fast disks and disks that hang.
 const COMMIT_SECONDS: [f64; 14] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 const COMMIT_OPS: [f64; 13] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 2048.0, 4096.0];
-/// Upper bounds in seconds, for clocks with milliseconds: from a nearby network to a partition of a day.
+/// Histogram buckets for replication. They range from the clock's resolution to a partition that lasts a day.
 const REPLICATION_SECONDS: [f64; 18] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 1800.0, 7200.0, 86400.0,
 ];
@@ -44,7 +42,7 @@ const UNIQUE: &str = "these are valid, and each node has a registry of its own";
 /// A configured peer.
 #[derive(Clone, Debug)]
 pub struct MeasuredPeer {
-    /// Its id, where that is configured.
+    /// The peer's id; `None` if only its port is configured.
     pub node: Option<NodeId>,
     pub address: String,
 }
@@ -56,12 +54,12 @@ impl MeasuredPeer {
     }
 }
 
-/// The configuration of a node, as far as metrics show it.
+/// The settings that appear in metrics.
 #[derive(Clone, Debug)]
 pub struct MetricsOptions {
     /// The configured peers, in the order of the configuration.
     pub peers: Vec<MeasuredPeer>,
-    /// How much may wait for the disk.
+    /// The limits for requests that wait for the disk.
     pub admission: AdmissionLimit,
     pub max_delivery_buffer_ops: usize,
     pub max_delivery_buffer_bytes: usize,
@@ -75,12 +73,11 @@ pub struct NodeMetrics {
     commit_ops: Histogram,
     apply_seconds: Histogram,
     peers: Vec<PeerMetrics>,
-    newest_reading: Arc<AtomicU64>,
+    newest_timestamp: Arc<AtomicU64>,
     started: WallMs,
 }
 
 struct PeerMetrics {
-    label: String,
     /// The peer's id, if it is known.
     node: Mutex<Option<NodeId>>,
     acknowledged_seconds: Histogram,
@@ -90,91 +87,74 @@ struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    fn register(registry: &Registry, peers: &[MeasuredPeer]) -> Vec<Self> {
-        let acknowledged = register_histogram_vec_with_registry!(
-            "causeway_acknowledgement_latency_seconds",
-            "From the acceptance of a write on this node to when the peer said that it has it on disk.",
-            &["peer"],
-            REPLICATION_SECONDS.to_vec(),
-            registry
-        );
-        let pushes = register_int_counter_vec_with_registry!(
-            "causeway_pushes_total",
-            "Tries to push to a peer, with ops or without, by how they ended: ok, or the error.type that traces show.",
-            &["peer", "outcome"],
-            registry
-        );
-        let pushed_ops = register_int_counter_vec_with_registry!(
-            "causeway_pushed_ops_total",
-            "Ops in pushes that the peer answered.",
-            &["peer"],
-            registry
-        );
-        let (acknowledged, pushes, pushed_ops) =
-            (acknowledged.expect(UNIQUE), pushes.expect(UNIQUE), pushed_ops.expect(UNIQUE));
-        let of_peer = |peer: &MeasuredPeer| {
-            let label = peer.label();
-            pushes.with_label_values(&[&*label, OK]);
-            Self {
-                node: Mutex::new(peer.node),
-                acknowledged_seconds: acknowledged.with_label_values(&[&label]),
-                pushes: pushes.clone(),
-                pushed_ops: pushed_ops.with_label_values(&[&label]),
-                label,
-            }
-        };
-        peers.iter().map(of_peer).collect()
+    fn register(registry: &Registry, peer: &MeasuredPeer) -> Self {
+        let opts = |name, help| Opts::new(name, help).const_label("peer", peer.label());
+        let latency = opts("causeway_acknowledgement_latency_seconds", "Time until the peer acknowledged a write.");
+        let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer answered.");
+        let pushes = opts("causeway_pushes_total", "Attempts to push to the peer, by outcome: ok or an error.type.");
+        let pushes = register(registry, IntCounterVec::new(pushes, &["outcome"]));
+        pushes.with_label_values(&[OK]);
+        Self {
+            node: Mutex::new(peer.node),
+            acknowledged_seconds: histogram(registry, latency, &REPLICATION_SECONDS),
+            pushes,
+            pushed_ops: register(registry, IntCounter::with_opts(pushed_ops)),
+        }
     }
 }
 
 impl NodeMetrics {
     /// Registers the metrics. Each node needs a registry of its own.
     pub fn register(registry: &Registry, options: &MetricsOptions) -> Self {
+        let commit_seconds = Opts::new("causeway_commit_duration_seconds", "Time to make a group of ops durable.");
+        let commit_ops = Opts::new("causeway_commit_ops", "Ops made durable by one commit.");
+        let apply_seconds = Opts::new(
+            "causeway_apply_latency_seconds",
+            "Time until another node's write was visible here. Compares the clocks of both nodes.",
+        );
         Self {
-            commit_seconds: histogram(
-                registry,
-                "causeway_commit_duration_seconds",
-                "How long it took to make a group of ops durable.",
-                &COMMIT_SECONDS,
-            ),
-            commit_ops: histogram(registry, "causeway_commit_ops", "Ops made durable by one commit.", &COMMIT_OPS),
-            apply_seconds: histogram(
-                registry,
-                "causeway_apply_latency_seconds",
-                "From a write's acceptance on another node, by that node's clock, to its visibility here, by this one's.",
-                &REPLICATION_SECONDS,
-            ),
-            peers: PeerMetrics::register(registry, &options.peers),
-            newest_reading: Arc::default(),
+            commit_seconds: histogram(registry, commit_seconds, &COMMIT_SECONDS),
+            commit_ops: histogram(registry, commit_ops, &COMMIT_OPS),
+            apply_seconds: histogram(registry, apply_seconds, &REPLICATION_SECONDS),
+            peers: options.peers.iter().map(|peer| PeerMetrics::register(registry, peer)).collect(),
+            newest_timestamp: Arc::default(),
             started: wall_now(),
         }
     }
 
-    /// The newest clock reading of any op that became visible in this run.
-    fn newest_reading(&self) -> WallMs {
-        WallMs(self.newest_reading.load(Ordering::Relaxed))
+    /// Returns the timestamp of the newest op that became visible since the start.
+    fn newest_timestamp(&self) -> WallMs {
+        WallMs(self.newest_timestamp.load(Ordering::Relaxed))
     }
 
-    /// Registers the metrics that are read from the node when Prometheus asks.
+    /// Registers the metrics that are read from the node at each scrape.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
-        let scraped = NodeCollector::new(handle.inspector(), options, self.newest_reading.clone(), self.started);
-        registry.register(Box::new(scraped)).expect(UNIQUE);
+        let newest_timestamp = self.newest_timestamp.clone();
+        let collector =
+            NodeCollector { inspector: handle.inspector(), options, newest_timestamp, started: self.started };
+        scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }
 
-fn histogram(registry: &Registry, name: &str, help: &str, bounds: &[f64]) -> Histogram {
-    register_histogram_with_registry!(name, help, bounds.to_vec(), registry).expect(UNIQUE)
+fn histogram(registry: &Registry, opts: Opts, bounds: &[f64]) -> Histogram {
+    register(registry, Histogram::with_opts(HistogramOpts::from(opts).buckets(bounds.to_vec())))
+}
+
+fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect(UNIQUE);
+    registry.register(Box::new(metric.clone())).expect(UNIQUE);
+    metric
 }
 
 impl Observer for NodeMetrics {
     fn visible(&self, visible: &Visible) {
-        let reading = visible.op.hlc.wall();
-        // Check first whether a write is needed: ops from other nodes rarely have the newest reading.
-        if self.newest_reading.load(Ordering::Relaxed) < reading.0 {
-            self.newest_reading.fetch_max(reading.0, Ordering::Relaxed);
+        let timestamp = visible.op.hlc.wall();
+        // A load is cheaper than `fetch_max`, and ops from other nodes are rarely the newest.
+        if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
+            self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
         }
         if visible.from.is_some() {
-            self.apply_seconds.observe(seconds_since(reading, wall_now()));
+            self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }
     }
 
@@ -194,7 +174,7 @@ impl Observer for NodeMetrics {
     fn tried(&self, attempt: &PushAttempt) {
         let Some(peer) = self.peers.get(attempt.link.0) else { return };
         let outcome = attempt.error.as_ref().map_or(OK, |(error_type, _)| *error_type);
-        peer.pushes.with_label_values(&[&*peer.label, outcome]).inc();
+        peer.pushes.with_label_values(&[outcome]).inc();
         if attempt.error.is_none() {
             peer.pushed_ops.inc_by(attempt.ops.iter().map(OpRange::count).sum());
             *lock(&peer.node) = attempt.node;

@@ -31,13 +31,13 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     // The count begins at 0, so refusals before the first check are included.
     let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
     let mut disk = DiskWatch { min_free: node.inspector().min_free_bytes(), is_low: false };
-    let mut room = SpaceWatch::default();
+    let mut reserve = DiskReserveWatch::default();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         for (limit, overload) in limits.iter().zip(&mut overloads) {
-            match overload.look((limit.refused)(), Instant::now()) {
+            match overload.check((limit.refused)(), Instant::now()) {
                 Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),
                 Some(LimitChange::Ended { refused, seconds }) => {
                     let what = limit.what;
@@ -49,12 +49,12 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
                 None => {}
             }
         }
-        // The disk may be on a network that hangs. Errors are reported by what needs the disk.
-        let asked = node.clone();
-        if let Ok(Ok(space)) = spawn_blocking(move || asked.inspector().disk_space()).await {
-            disk.look(space);
+        // The disk may be on a network that hangs. The code that uses the disk reports its errors.
+        let handle = node.clone();
+        if let Ok(Ok(space)) = spawn_blocking(move || handle.inspector().disk_space()).await {
+            disk.check(space);
         }
-        room.look(node.has_room(), Instant::now());
+        reserve.check(node.has_room(), Instant::now());
     }
 }
 
@@ -72,7 +72,7 @@ enum LimitChange {
 }
 
 impl OverloadWatch {
-    fn look(&mut self, refused: u64, now: Instant) -> Option<LimitChange> {
+    fn check(&mut self, refused: u64, now: Instant) -> Option<LimitChange> {
         let before = std::mem::replace(&mut self.refused, refused);
         match &mut self.since {
             None if refused > before => {
@@ -93,7 +93,7 @@ impl OverloadWatch {
     }
 }
 
-/// Whether the disk has little room left.
+/// Logs when free disk space becomes low, and when it recovers.
 #[derive(Debug)]
 struct DiskWatch {
     /// With less free space, the node refuses writes.
@@ -102,12 +102,12 @@ struct DiskWatch {
 }
 
 impl DiskWatch {
-    fn look(&mut self, space: DiskSpace) {
+    fn check(&mut self, space: DiskSpace) {
         let free_mib = space.free >> 20;
         if !self.is_low && !is_free(space, LOW_PERCENT) {
             self.is_low = true;
             let then = match self.min_free {
-                0 => "a commit that finds no room makes this node read-only".to_owned(),
+                0 => "if the disk fills up, this node becomes read-only".to_owned(),
                 bytes => format!("with less than {} MiB writes are refused", bytes >> 20),
             };
             tracing::warn!(
@@ -130,22 +130,23 @@ fn is_free(space: DiskSpace, percent: u64) -> bool {
     u128::from(space.free) * 100 >= u128::from(space.size) * u128::from(percent)
 }
 
-/// Whether writes are refused because the disk has too little room for them.
+/// Logs when the node reaches its disk reserve and refuses writes, and when it accepts them again.
 #[derive(Debug, Default)]
-struct SpaceWatch {
-    /// When there was last too little room; `None` when that is over.
+struct DiskReserveWatch {
+    /// When the disk reserve was last reached; `None` after the recovery was logged.
     refused: Option<Instant>,
 }
 
-impl SpaceWatch {
-    fn look(&mut self, room: Result<(), DiskReserveReached>, now: Instant) {
-        match (room, self.refused) {
+impl DiskReserveWatch {
+    fn check(&mut self, reserve: Result<(), DiskReserveReached>, now: Instant) {
+        match (reserve, self.refused) {
             (Err(DiskReserveReached { free, min_free }), refused) => {
                 if refused.is_none() {
                     tracing::warn!(
                         free_bytes = free,
                         min_free_bytes = min_free,
-                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads go on",
+                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads still \
+                         work",
                         free >> 20,
                         min_free >> 20
                     );
@@ -169,24 +170,24 @@ mod tests {
     fn an_overload_is_said_once_and_ends_when_it_was_quiet() {
         let start = Instant::now();
         let mut overload = OverloadWatch::default();
-        let mut look = |refused, seconds| overload.look(refused, start + Duration::from_secs(seconds));
-        assert_eq!(look(0, 0), None);
-        assert_eq!(look(1, 1), Some(LimitChange::Began));
-        assert_eq!(look(6, 2), None);
-        assert_eq!(look(6, 6), None);
-        assert_eq!(look(7, 7), None, "it goes on");
-        assert_eq!(look(7, 11), None);
-        assert_eq!(look(7, 12), Some(LimitChange::Ended { refused: 7, seconds: 6.0 }));
-        assert_eq!(look(7, 13), None);
-        assert_eq!(look(8, 14), Some(LimitChange::Began));
+        let mut check = |refused, seconds| overload.check(refused, start + Duration::from_secs(seconds));
+        assert_eq!(check(0, 0), None);
+        assert_eq!(check(1, 1), Some(LimitChange::Began));
+        assert_eq!(check(6, 2), None);
+        assert_eq!(check(6, 6), None);
+        assert_eq!(check(7, 7), None, "it goes on");
+        assert_eq!(check(7, 11), None);
+        assert_eq!(check(7, 12), Some(LimitChange::Ended { refused: 7, seconds: 6.0 }));
+        assert_eq!(check(7, 13), None);
+        assert_eq!(check(8, 14), Some(LimitChange::Began));
     }
 
     #[test]
     fn what_was_refused_before_the_first_look_counts() {
         let start = Instant::now();
         let mut overload = OverloadWatch::default();
-        assert_eq!(overload.look(2, start), Some(LimitChange::Began));
-        let ended = overload.look(2, start + QUIET);
+        assert_eq!(overload.check(2, start), Some(LimitChange::Began));
+        let ended = overload.check(2, start + QUIET);
         assert_eq!(ended, Some(LimitChange::Ended { refused: 2, seconds: 0.0 }));
     }
 }

@@ -24,7 +24,7 @@ pub enum LogFormat {
 }
 
 /// Returns a subscriber that writes log lines and passes spans to `tracer`. `filter` selects the lines, such as `info`
-/// or `causeway=debug,warn`. Also returns a message for each odd part of the filter.
+/// or `causeway=debug,warn`. Also returns a message for each invalid part of the filter.
 pub fn subscriber<W>(
     filter: &str,
     format: LogFormat,
@@ -34,7 +34,7 @@ pub fn subscriber<W>(
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let (filter, odd) = targets(filter);
+    let (filter, warnings) = targets(filter);
     let lines = lines::layer().with_writer(writer);
     let ansi = format == LogFormat::Pretty && std::io::stderr().is_terminal();
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {
@@ -53,7 +53,7 @@ where
         let layer = layer.with_tracked_inactivity(false).with_tracer(tracer);
         layer.with_filter(filter_fn(is_own_span).with_max_level_hint(LevelFilter::INFO))
     });
-    (Registry::default().with(lines).with(spans), odd)
+    (Registry::default().with(lines).with(spans), warnings)
 }
 
 /// Excludes the spans of libraries.
@@ -61,9 +61,9 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
     metadata.is_span() && metadata.target().starts_with("causeway")
 }
 
-/// Parses a filter and describes its odd parts. If there are any, `info` applies where no other part does.
+/// Parses a filter and describes its invalid parts. If there are any, `info` applies where no other part does.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
-    let (mut targets, mut default, mut odd) = (Targets::new(), None, Vec::new());
+    let (mut targets, mut default, mut warnings) = (Targets::new(), None, Vec::new());
     for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         if let Ok(level) = part.parse::<LevelFilter>() {
             default = Some(level);
@@ -73,12 +73,12 @@ fn targets(filter: &str) -> (Targets, Vec<String>) {
         let (target, level) = part.split_once('=').unwrap_or((part, "trace"));
         let level = level.trim().parse::<LevelFilter>().ok().filter(|_| !target.contains('['));
         if level.is_none() || !part.contains('=') && !part.starts_with("causeway") {
-            odd.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
+            warnings.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
         }
         targets.extend(level.map(|level| (target.trim(), level)));
     }
-    let default = default.unwrap_or(if odd.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
-    (targets.with_default(default), odd)
+    let default = default.unwrap_or(if warnings.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
+    (targets.with_default(default), warnings)
 }
 
 /// Adds the ids of the current span to a line, under OpenTelemetry's names for logs.
@@ -116,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the level of this program, that of another module, and the number of odd parts.
+    /// Returns the level of this program, that of another module, and the number of invalid parts.
     fn levels(filter: &str) -> (Option<Level>, Option<Level>, usize) {
         let (targets, unusable) = targets(filter);
         let levels = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];

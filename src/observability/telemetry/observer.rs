@@ -59,14 +59,14 @@ impl TelemetryObserver {
     }
 
     pub(super) fn attach(&self, handle: NodeHandle) {
-        if let Some(feed) = &self.spans {
-            feed.recorded.attach(handle);
+        if let Some(span_queue) = &self.spans {
+            span_queue.recorded.attach(handle);
         }
     }
 
     fn note_failure(&self, attempt: &PushAttempt) {
         let Some((error_type, message)) = &attempt.error else { return };
-        tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "a try to reach a peer failed");
+        tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "an attempt to reach a peer failed");
         let failure = AttemptFailure { address: attempt.address.to_string(), error_type, message: message.clone() };
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).insert(attempt.link, failure);
     }
@@ -78,8 +78,8 @@ impl TelemetryObserver {
             None => drop(removed.remove(&attempt.link)),
             Some((error_type, message)) if *error_type == REMOVED && removed.insert(attempt.link) => tracing::warn!(
                 address = &*attempt.address,
-                "{message}: it takes nothing from this node any more. If that is right, stop this node; else take its \
-                 id out of CAUSEWAY_REMOVED there"
+                "{message}: it refuses this node's writes. If that is intended, stop this node. Otherwise remove this \
+                 node's id from the peer's CAUSEWAY_REMOVED"
             ),
             Some(_) => {}
         }
@@ -88,19 +88,19 @@ impl TelemetryObserver {
 
 impl Observer for TelemetryObserver {
     fn visible(&self, visible: &Visible) {
-        let Some(feed) = &self.spans else { return };
+        let Some(span_queue) = &self.spans else { return };
         match (visible.from, SampledOp::of(&visible.op)) {
-            (None, _) => feed.recorded.note(&visible.op),
+            (None, _) => span_queue.recorded.note(&visible.op),
             (Some(from), Some(op)) => {
-                feed.send(SpanEvent::Applied { op, from, received: visible.received, at: SystemTime::now() });
+                span_queue.send(SpanEvent::Applied { op, from, received: visible.received, at: SystemTime::now() });
             }
             (Some(_), None) => {}
         }
     }
 
     fn acknowledged(&self, peer: NodeId, ops: &[OpRange], by_state: bool, _: &[(u64, Duration)]) {
-        let Some(feed) = &self.spans else { return };
-        feed.send(SpanEvent::Acknowledged { peer, ops: ops.to_vec(), by_state, at: SystemTime::now() });
+        let Some(span_queue) = &self.spans else { return };
+        span_queue.send(SpanEvent::Acknowledged { peer, ops: ops.to_vec(), by_state, at: SystemTime::now() });
     }
 
     fn peer(&self, link: LinkId, node: Option<NodeId>, change: PeerChange) {
@@ -133,20 +133,19 @@ impl Observer for TelemetryObserver {
             (true, true) => tracing::warn!(
                 twin = node.0,
                 "another living process has the id of this node, {node}: a copy of its data was started, or a second \
-                 node was given that id; the writes of both are kept, but stop one of them, and give it an id and data \
-                 of its own if it is to run"
+                 node was given that id. The writes of both are kept. Stop one of them; to run it again, give it a new \
+                 id and an empty data directory"
             ),
             (true, false) => tracing::warn!(
                 twin = node.0,
-                "two living processes have the id {node}: see which of them should not, and stop it; the writes of \
-                 both are kept"
+                "two living processes have the id {node}: stop the duplicate. The writes of both are kept"
             ),
             (false, _) => tracing::info!(twin = node.0, "no two processes have the id {node} any more"),
         }
     }
 
     fn trying(&self, peer: Option<NodeId>, address: &str, ops: &[OpRange]) -> Span {
-        let recorded = self.spans.as_ref().map(|feed| feed.recorded.first_of(ops)).unwrap_or_default();
+        let recorded = self.spans.as_ref().map(|span_queue| span_queue.recorded.first_of(ops)).unwrap_or_default();
         push(self.own, &peer.map_or_else(|| address.to_owned(), name), address, &recorded)
     }
 
@@ -154,8 +153,8 @@ impl Observer for TelemetryObserver {
         let _entered = attempt.span.enter();
         self.note_failure(attempt);
         self.note_removed(attempt);
-        if let Some(feed) = &self.spans {
-            feed.send(SpanEvent::Tried(Box::new(attempt.clone())));
+        if let Some(span_queue) = &self.spans {
+            span_queue.send(SpanEvent::Tried(Box::new(attempt.clone())));
         }
     }
 
@@ -164,8 +163,8 @@ impl Observer for TelemetryObserver {
     fn unknown_member(&self, node: NodeId) {
         tracing::warn!(
             node = node.0,
-            "node {node} pushes to this node and is not in its CAUSEWAY_PEERS: what it brings is taken, and nothing is \
-             sent to it from here; `causeway members` shows which nodes have it in their lists"
+            "node {node} pushes to this node and is not in its CAUSEWAY_PEERS: this node accepts its writes and sends \
+             it none. `causeway members` shows which nodes list it"
         );
     }
 
@@ -179,7 +178,7 @@ impl Observer for TelemetryObserver {
                 ops,
                 bytes = view.waiting_bytes,
                 waits_for,
-                "the delivery buffer is full: more ops are refused until some of those came that the {ops} in it wait for"
+                "the delivery buffer is full: {ops} ops wait for dependencies; the node refuses more until some arrive"
             );
         } else {
             let seconds = since.take().map_or(0.0, |since| since.elapsed().as_secs_f64());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 /// No cluster needs more.
@@ -15,7 +16,7 @@ const MAX_TOKENS: usize = 10_000;
 const MAX_NAME_BYTES: usize = 64;
 
 /// All tokens begin with this, so that a leaked token is easy to recognize.
-const BEGINNING: &str = "causeway_";
+const TOKEN_PREFIX: &str = "causeway_";
 
 /// The length of the rest: 32 bytes in base64url.
 const TOKEN_CHARACTERS: usize = 43;
@@ -109,9 +110,7 @@ pub struct Tokens(BTreeMap<TokenHash, Arc<Grant>>);
 type TokenHash = [u8; SHA256_OUTPUT_LEN];
 
 fn hash(token: &str) -> TokenHash {
-    let mut hash = [0; SHA256_OUTPUT_LEN];
-    hash.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
-    hash
+    digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 impl Tokens {
@@ -125,7 +124,7 @@ impl Tokens {
             let wrong = |what| InvalidTokens::Line { line: index + 1, what };
             let grant = line(text).map_err(wrong)?;
             if tokens.insert(grant.hash, Arc::new(grant)).is_some() {
-                return Err(wrong("the same hash as in one before it"));
+                return Err(wrong("a duplicate hash"));
             }
         }
         match tokens.len() {
@@ -156,14 +155,14 @@ impl fmt::Debug for Tokens {
 fn line(text: &str) -> Result<Grant, &'static str> {
     let parts: Vec<&str> = text.split_whitespace().collect();
     let [name, scopes, prefixes, hash] = parts[..] else {
-        return Err("other than the four parts NAME SCOPES PREFIXES HASH");
+        return Err("more or fewer fields than NAME SCOPES PREFIXES HASH");
     };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {
         return Err("a name that is not 1 to 64 letters, digits, '.', '_' or '-'");
     }
     // Names are logged, so a token must not be one.
-    if name.starts_with(BEGINNING) && name.len() == BEGINNING.len() + TOKEN_CHARACTERS {
+    if name.starts_with(TOKEN_PREFIX) && name.len() == TOKEN_PREFIX.len() + TOKEN_CHARACTERS {
         return Err("a token in the place of its name");
     }
     let scope = |name: &str| Scope::ALL.into_iter().find(|scope| scope.name() == name);
@@ -192,7 +191,7 @@ fn from_hex(text: &str) -> Option<TokenHash> {
 /// Parses a prefix. Patterns and quoted strings are refused, since no key begins with their `*` or quotes.
 fn prefix(text: &str) -> Result<String, &'static str> {
     if text != ALL && text.ends_with(ALL) {
-        return Err("a prefix that ends with '*': cart/ stands for all keys that begin so (%2A for a '*' in keys)");
+        return Err("a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys)");
     }
     if ['"', '\''].iter().any(|quote| text.len() > 1 && text.starts_with(*quote) && text.ends_with(*quote)) {
         return Err("a prefix in quotes: write it without them (%22 and %27 for quotes in keys)");
@@ -202,14 +201,9 @@ fn prefix(text: &str) -> Result<String, &'static str> {
 
 /// Decodes a prefix, in which `%` and two hexadecimal digits stand for a byte. It must not be empty or `*`.
 fn decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok().filter(|prefix| !prefix.is_empty() && text != ALL)
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = !text.is_empty() && text != ALL && text.split('%').skip(1).all(is_escape);
+    String::from_utf8(percent_decode_str(text).collect()).ok().filter(|_| is_valid)
 }
 
 fn encoded(prefix: &str) -> String {
@@ -225,7 +219,7 @@ pub fn issue(
     scopes: &[String],
     prefixes: &[String],
 ) -> Result<(String, String), InvalidTokens> {
-    let token = format!("{BEGINNING}{}", URL_SAFE_NO_PAD.encode(random));
+    let token = format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
     let encoded: Vec<String> = prefixes.iter().map(|prefix| encoded(prefix)).collect();
     let prefixes = if encoded.is_empty() { ALL.to_owned() } else { encoded.join(",") };
     let hash: String = hash(&token).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -257,8 +251,8 @@ impl ClientAccess {
 
     /// Replaces the tokens. Has no effect if all clients are admitted.
     pub fn replace(&self, tokens: Tokens) {
-        if let Some(held) = &self.0 {
-            held.store(Arc::new(tokens));
+        if let Some(current) = &self.0 {
+            current.store(Arc::new(tokens));
         }
     }
 }
@@ -316,8 +310,8 @@ mod tests {
         let hash = "5f".repeat(32);
         for (line, what) in [
             (String::new(), "has no token"),
-            (format!("a read {hash}"), "has other than the four parts NAME SCOPES PREFIXES HASH in line 1"),
-            (format!("a read * {hash} x"), "has other than the four parts NAME SCOPES PREFIXES HASH in line 1"),
+            (format!("a read {hash}"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
+            (format!("a read * {hash} x"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
             (format!("ü read * {hash}"), "has a name that is not 1 to 64 letters, digits, '.', '_' or '-' in line 1"),
             (format!("causeway_{} read * {hash}", "x".repeat(43)), "has a token in the place of its name in line 1"),
             (format!("a read,all * {hash}"), "has a scope that is not read, write, status or admin in line 1"),
@@ -326,7 +320,8 @@ mod tests {
             (format!("a read x,* {hash}"), "has a prefix that can't be decoded in line 1"),
             (
                 format!("a read cart/* {hash}"),
-                "has a prefix that ends with '*': cart/ stands for all keys that begin so (%2A for a '*' in keys) in line 1",
+                "has a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys) in \
+                 line 1",
             ),
             (
                 format!("a read \"cart/\" {hash}"),
@@ -336,7 +331,7 @@ mod tests {
             (format!("a read %ff {hash}"), "has a prefix that can't be decoded in line 1"),
             (format!("a read x%2 {hash}"), "has a prefix that can't be decoded in line 1"),
             ("a read * causeway_token".to_owned(), "has a hash that is not 64 hexadecimal digits in line 1"),
-            (format!("a read * {hash}\nb read * {hash}"), "has the same hash as in one before it in line 2"),
+            (format!("a read * {hash}\nb read * {hash}"), "has a duplicate hash in line 2"),
         ] {
             assert_eq!(Tokens::parse(&line).unwrap_err().to_string(), what, "{line}");
         }

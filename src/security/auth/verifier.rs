@@ -6,7 +6,7 @@ use blake3::Hasher;
 
 use super::header::{self, Challenge, Digest, PeerHeader, SignedHeader};
 use super::keys::{KeyId, SharedKeyring, SigningKey};
-use super::replays::{ReplayFilter, ReplayRejection};
+use super::replays::ReplayFilter;
 
 /// Accepts requests that prove to come from a node of the cluster.
 #[derive(Debug)]
@@ -28,18 +28,19 @@ pub enum RejectReason {
     SecretMissing,
     #[error("this node has no secret, and the request is signed with one")]
     NoSecret,
-    #[error("this node does not know the secret that the request is signed with, or is of another cluster (key {0})")]
+    #[error("the request is signed with an unknown secret, or for another cluster (key {0})")]
     UnknownKey(KeyId),
-    #[error("the header that signs the request can't be read")]
+    #[error("the request signature is malformed")]
     Malformed,
     #[error("the request is not the one that was signed")]
     WrongMac,
     /// Signed for another process. The sender then asks for the challenge of this one.
-    #[error("the request is meant for another process, or for one that ran here before")]
+    #[error("the request is signed for another process, or for this node before its restart")]
     OtherChallenge,
-    #[error("the request came before")]
+    /// Also covers a request that is too old for the replay filter.
+    #[error("the request is a replay")]
     Replayed,
-    #[error("the body of the request is not the one that was signed")]
+    #[error("the body does not match the request signature")]
     BodyAltered,
 }
 
@@ -102,18 +103,9 @@ impl RequestVerifier {
     /// Verifies a request by its head. A signed request is accepted only once.
     pub fn admit(&self, method: &str, path: &str, header: Option<&str>) -> Result<VerifiedRequest, RejectedRequest> {
         let Some((claim, key)) = self.identify(method, path, header)? else { return Ok(VerifiedRequest::Unsigned) };
-        let taken = match claim.challenge {
-            Some(challenge) => self.replays().take(challenge, claim.run, claim.number),
-            None => Err(ReplayRejection::OtherChallenge),
-        };
-        let refused = |known| RejectedRequest {
-            from: Some(claim.from),
-            why: match known {
-                ReplayRejection::OtherChallenge => RejectReason::OtherChallenge,
-                ReplayRejection::Replayed => RejectReason::Replayed,
-            },
-        };
-        taken.map_err(refused)?;
+        let refused = |why| RejectedRequest { from: Some(claim.from), why };
+        let challenge = claim.challenge.ok_or(refused(RejectReason::OtherChallenge))?;
+        self.replays().accept(challenge, claim.run, claim.number).map_err(refused)?;
         Ok(VerifiedRequest::Signed(VerifiedHead::new(&claim, key)))
     }
 
@@ -191,8 +183,8 @@ pub struct BodyCheck {
 }
 
 impl BodyCheck {
-    pub fn update(&mut self, piece: &[u8]) {
-        self.hasher.update(piece);
+    pub fn update(&mut self, chunk: &[u8]) {
+        self.hasher.update(chunk);
     }
 
     /// Whether the body is the one that was signed.

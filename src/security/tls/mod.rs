@@ -34,7 +34,7 @@ pub enum InvalidTlsFile {
     NoKey,
     #[error("has a private key that can't be used: {0}")]
     BadKey(String),
-    #[error("has another key than that of the certificate")]
+    #[error("has a key that does not match the certificate")]
     OtherKey,
 }
 
@@ -45,20 +45,13 @@ pub struct CertifiedIdentity {
     key: PrivateKeyDer<'static>,
 }
 
-/// The file of an identity that an error is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IdentityFile {
-    Certificate,
-    Key,
-}
-
 impl CertifiedIdentity {
     /// Parses two files in PEM. Returns the errors of both files, not only the first.
-    pub fn parse(certificate: &[u8], key: &[u8]) -> Result<Self, Vec<(IdentityFile, InvalidTlsFile)>> {
-        let chain = certificates(certificate).map_err(|why| (IdentityFile::Certificate, why));
+    pub fn parse(certificate: &[u8], key: &[u8]) -> Result<Self, Vec<InvalidTlsFile>> {
+        let chain = certificates(certificate);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
-            pem::Error::NoItemsFound => (IdentityFile::Key, InvalidTlsFile::NoKey),
-            other => (IdentityFile::Key, InvalidTlsFile::BadKey(of_pem(&other).to_owned())),
+            pem::Error::NoItemsFound => InvalidTlsFile::NoKey,
+            other => InvalidTlsFile::BadKey(describe_pem_error(&other).to_owned()),
         });
         let (chain, key) = match (chain, key) {
             (Ok(chain), Ok(key)) => (chain, key),
@@ -67,11 +60,9 @@ impl CertifiedIdentity {
         let identity = Self { chain, key };
         match configs::check(&identity) {
             Ok(()) => Ok(identity),
-            Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-                Err(vec![(IdentityFile::Key, InvalidTlsFile::OtherKey)])
-            }
-            Err(Error::InvalidCertificate(why)) => Err(vec![(IdentityFile::Certificate, bad_certificate(&why))]),
-            Err(other) => Err(vec![(IdentityFile::Key, InvalidTlsFile::BadKey(other.to_string()))]),
+            Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(vec![InvalidTlsFile::OtherKey]),
+            Err(Error::InvalidCertificate(why)) => Err(vec![bad_certificate(&why)]),
+            Err(other) => Err(vec![InvalidTlsFile::BadKey(other.to_string())]),
         }
     }
 
@@ -116,16 +107,16 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, InvalidT
     match found {
         Ok(certificates) if certificates.is_empty() => Err(InvalidTlsFile::NoCertificate),
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(InvalidTlsFile::BadCertificate(of_pem(&error).to_owned())),
+        Err(error) => Err(InvalidTlsFile::BadCertificate(describe_pem_error(&error).to_owned())),
     }
 }
 
 /// Describes an error in PEM. The error's own text shows the line, which may be the whole key.
-fn of_pem(error: &pem::Error) -> &'static str {
+fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",
         pem::Error::IllegalSectionStart { .. } => "a BEGIN line is not alone on its line, or is cut short",
-        pem::Error::Base64Decode(_) => "what is between BEGIN and END is not base64",
+        pem::Error::Base64Decode(_) => "the text between BEGIN and END is not base64",
         pem::Error::NoItemsFound => "there is no section of that kind",
         _ => "it can't be read",
     }
@@ -145,7 +136,7 @@ pub struct TlsMaterial {
 }
 
 /// A node warns this long before its certificate expires.
-const SOON_SECONDS: i64 = 7 * 24 * 60 * 60;
+const EXPIRY_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 impl TlsMaterial {
     /// The validity of the node's certificate; `None` if there is none, or if its dates can't be read.
@@ -156,13 +147,10 @@ impl TlsMaterial {
     /// Describes what will not work, or not for long, although the files are valid. `now` is in seconds since 1970.
     pub fn warnings(&self, now: i64) -> Vec<String> {
         let Some(identity) = &self.identity else { return Vec::new() };
-        let mut warnings = Vec::new();
-        if let Some(validity) = self.validity() {
-            warnings.extend(validity.warning(now));
-        }
+        let mut warnings = Vec::from_iter(self.validity().and_then(|validity| validity.warning(now)));
         if let Some(authorities) = &self.authorities
             && let Err(error) = configs::check_as_peer(identity, authorities, now)
-            && !is_of_time(&error)
+            && !is_validity_error(&error)
         {
             warnings.push(format!(
                 "this node's own certificate is not one that CAUSEWAY_TLS_CA_FILE makes a peer's: {error}. Nodes that have \
@@ -181,7 +169,7 @@ impl Validity {
         };
         if now > self.not_after {
             Some(format!(
-                "this node's certificate has EXPIRED, at {}: nobody who checks it will connect",
+                "this node's certificate has EXPIRED, at {}: clients and peers that verify it can't connect",
                 shown(self.not_after)
             ))
         } else if now < self.not_before {
@@ -189,7 +177,7 @@ impl Validity {
                 "this node's certificate is not valid before {}, or this clock is wrong",
                 shown(self.not_before)
             ))
-        } else if self.not_after - now < SOON_SECONDS {
+        } else if self.not_after - now < EXPIRY_WARNING_SECONDS {
             Some(format!("this node's certificate expires at {}", shown(self.not_after)))
         } else {
             None
@@ -198,7 +186,7 @@ impl Validity {
 }
 
 /// [`Validity::warning`] reports these already.
-fn is_of_time(error: &Error) -> bool {
+fn is_validity_error(error: &Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     let Error::InvalidCertificate(why) = error else { return false };
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
