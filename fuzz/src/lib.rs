@@ -1,5 +1,5 @@
-//! Fuzzing: see docs/testing.md. The targets are in [`targets`]. The tests of the main crate include that module, too,
-//! to replay the committed corpus without a fuzzer.
+//! Fuzzing: see docs/internals/testing.md. The targets are in [`targets`]. The tests of the main crate include that
+//! module, too, to replay the committed corpus without a fuzzer.
 
 #[cfg(feature = "server")]
 pub mod body;

@@ -2,7 +2,7 @@
 //!
 //! The arguments of a node are passed on unparsed: `config` checks them together with the other settings, so that it
 //! reports all problems at once. [`run`] executes commands over HTTP, like any other client. Only results go to
-//! standard output. An error is one sentence on standard error and an exit code (`docs/commands.md`). This module must
+//! standard output. An error is one sentence on standard error and an exit code (`docs/cli.md`). This module must
 //! not import the node or its servers.
 
 mod backup;

@@ -5,7 +5,7 @@
 //! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report. If the cluster has a secret, calls are signed
 //! ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that signatures
 //! need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at a time, and
-//! reports how each went. docs/protocol.md describes the messages.
+//! reports how each went. docs/internals/protocol.md describes the messages.
 //!
 //! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
 //! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.

@@ -50,7 +50,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
     get, path = "/backup", operation_id = "backup", tag = "data",
     responses(
         (
-            status = 200, description = "A backup, in the format of docs/formats.md",
+            status = 200, description = "A backup, in the format of docs/internals/formats.md",
             body = ref("#/components/schemas/Backup"), content_type = "application/vnd.causeway.backup",
         ),
         Refusals,

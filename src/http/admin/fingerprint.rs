@@ -2,8 +2,8 @@
 //! differences.
 //!
 //! Nodes with the same state return the same fingerprints, in whatever order its ops reached them. An answer is as of
-//! one instant. Memory is bounded, however large the store is. The algorithm is part of the API (`docs/formats.md`),
-//! because nodes of different versions may be compared.
+//! one instant. Memory is bounded, however large the store is. The algorithm is part of the API
+//! (`docs/internals/formats.md`), because nodes of different versions may be compared.
 
 use std::collections::BTreeMap;
 

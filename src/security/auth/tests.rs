@@ -140,7 +140,7 @@ fn nothing_shows_a_secret() {
     assert!(shown.starts_with("Secrets(2 of them) Keyring {"), "{shown}");
 }
 
-/// The bytes that all versions must agree on, computed by another program from the description in docs/security.md.
+/// The bytes that all versions must agree on, computed by another program from docs/internals/protocol.md.
 #[test]
 fn golden() {
     let (keys, gate) = (keyring(&[SECRET], "c"), gate(&[SECRET]));

@@ -1,4 +1,4 @@
-//! Attacks on a node; docs/security.md has a table of all of them. In this file, the attacker reaches a node's peer
+//! Attacks on a node; attacks/README.md has a table of all of them. In this file, the attacker reaches a node's peer
 //! port, or controls the connection between two nodes, but does not know the cluster's secret. It also tests how
 //! secrets are introduced and replaced.
 //!

@@ -146,7 +146,7 @@ async fn nothing_that_a_client_chose_is_a_label() {
     assert!(!text.contains("private") && !text.contains("hidden"), "{text}");
 }
 
-/// docs/metrics.md lists every metric with its type and labels, and no others.
+/// docs/observability.md lists every metric with its type and labels, and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_about_metrics_is_complete_and_true() {
     let cluster = Cluster::mesh().await;
@@ -155,7 +155,7 @@ async fn the_page_about_metrics_is_complete_and_true() {
     let shown = scrape(cluster.api(0)).await;
 
     let mut listed: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
-    for line in include_str!("../../../docs/metrics.md").lines() {
+    for line in include_str!("../../../docs/observability.md").lines() {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
         let ["", names, kind, labels, meaning, ""] = columns[..] else { continue };
         if !["gauge", "counter", "histogram"].contains(&kind) {
@@ -168,17 +168,17 @@ async fn the_page_about_metrics_is_complete_and_true() {
     }
     assert!(listed.len() > 30, "{listed:?}");
     for (name, (kind, labels)) in &listed {
-        assert_eq!(shown.kinds.get(name), Some(kind), "{name} of docs/metrics.md");
-        assert_eq!(&shown.labels_of(name), labels, "{name} of docs/metrics.md");
+        assert_eq!(shown.kinds.get(name), Some(kind), "{name} of docs/observability.md");
+        assert_eq!(&shown.labels_of(name), labels, "{name} of docs/observability.md");
     }
     let unlisted: Vec<&String> = shown.kinds.keys().filter(|name| !listed.contains_key(*name)).collect();
-    assert!(unlisted.is_empty(), "not in docs/metrics.md: {unlisted:?}");
+    assert!(unlisted.is_empty(), "not in docs/observability.md: {unlisted:?}");
 }
 
 #[test]
 fn every_alert_has_a_section_and_is_about_metrics_that_are_listed() {
     let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
-    let (metrics, runbooks) = (include_str!("../../../docs/metrics.md"), include_str!("../../../docs/alerts.md"));
+    let (metrics, runbooks) = (include_str!("../../../docs/observability.md"), include_str!("../../../docs/alerts.md"));
     let names: Vec<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
     for name in &names {
@@ -189,7 +189,7 @@ fn every_alert_has_a_section_and_is_about_metrics_that_are_listed() {
     for text in [alerts, runbooks, include_str!("../../../docs/operations.md")] {
         for word in text.split(|letter| !is_part(letter)).filter(|word| word.starts_with("causeway_")) {
             let name = word.strip_suffix("_bucket").unwrap_or(word);
-            assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/metrics.md");
+            assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/observability.md");
         }
     }
 }

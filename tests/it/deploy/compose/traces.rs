@@ -51,7 +51,7 @@ async fn whole_trace(trace_id: &str, restart: bool) {
 }
 
 /// A long cut under steady writes: the number of exported spans of failed pushes stays below the limit in
-/// docs/traces.md, and every write still gets its spans.
+/// docs/observability.md, and every write still gets its spans.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_cut_floods_nothing() {
     let collector = Collector::bind("0.0.0.0:0").await;
