@@ -17,7 +17,7 @@ pub(super) enum Work {
     /// Drop the log up to a position.
     Trim { through: u64 },
     /// Drop the log up to the end of its damaged part.
-    GiveUpLog,
+    DropDamagedLog,
     /// Replace this node's state with the merge of it and a peer's.
     Install { builder: Box<dyn StateBuilder> },
 }
@@ -49,7 +49,7 @@ impl Committer {
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
-            Work::GiveUpLog => WorkOutcome::Trim(attempt(|| self.storage.give_up_log())),
+            Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.drop_damaged_log())),
             Work::Install { builder } => WorkOutcome::Install(attempt(|| self.storage.install(builder).map(Box::new))),
         }
     }

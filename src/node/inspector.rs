@@ -121,7 +121,7 @@ impl Inspector {
             vector: view.vector.entries().collect(),
             links: links.collect::<Result<_, StorageError>>()?,
             receipt: about.map(|dot| self.receipt(view, dot)).transpose()?,
-            catching_up: status.incoming.map(TransferReport::from),
+            incoming_transfer: status.incoming.map(TransferReport::from),
             log_ops: Some(self.log_size()?.ops),
             duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
             members: Some(self.members_report(view)),
@@ -217,7 +217,7 @@ mod tests {
             protocol: Some(protocol),
             ..LinkView::default()
         };
-        let links = vec![link(Protocol::UNSAID), link(Protocol::OWN)];
+        let links = vec![link(Protocol::UNVERSIONED), link(Protocol::OWN)];
         let view = View { vector, floor, links, ..View::default() };
         let why = |index: usize| not_understood(&view, &view.links[index], &view.lacks(&view.links[index]));
         let expected = "node 2 runs a version without state transfer, and needs it to get what it lacks: upgrade it";

@@ -227,7 +227,7 @@ impl Owner {
             return None;
         }
         if self.waiting.damage.log {
-            return Some(Work::GiveUpLog);
+            return Some(Work::DropDamagedLog);
         }
         let through = self.trimming.through(&self.storage.log_runs(), &view, wall_now());
         let is_worth_it = through.is_some() || self.storage.has_many_tombstones();

@@ -82,15 +82,15 @@ impl Storage for Gated {
         self.inner.hold_log()
     }
 
-    fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
         self.fills_waiting.store(true, Ordering::SeqCst);
         let _open = self.fill_gate.blocking_lock();
         self.fails_when_told()?;
-        self.inner.begin_state(peer, basis)
+        self.inner.begin_state_transfer(peer, basis)
     }
 
-    fn give_up_log(&self) -> Result<VersionVector, StorageError> {
-        self.inner.give_up_log()
+    fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
+        self.inner.drop_damaged_log()
     }
 
     fn damage(&self) -> Damage {

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::reports::{self, ReportEndpoint};
 use super::versions::VersionRefusals;
 use super::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
-use crate::format::state;
+use crate::format::state_transfer;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
 use crate::replica::Rejection;
@@ -102,9 +102,9 @@ impl Endpoint {
         let length = check(request.headers(), MAX_CHUNK_BYTES)?;
         let _room = self.room(length).await?;
         let body = read(request.into_body(), length).await?;
-        let chunk = decode(body, state::decode_chunk).await?.inspect_err(|error| self.refused.note(error))?;
+        let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| self.refused.note(error))?;
         let answer = self.node.receive_chunk(chunk, length).await?;
-        Ok(state::encode_answer(&answer))
+        Ok(state_transfer::encode_answer(&answer))
     }
 
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PushRefusal> {

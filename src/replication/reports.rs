@@ -65,8 +65,8 @@ async fn fetch(url: &str, calls: &PeerCalls, request: &ReportRequest, connector:
     let client = connector.client(url, &connector.tls()).timeout(PATIENCE).build().ok()?;
     let connect_timeout = connector.timeout(url);
     let wire = PeerConnection { client: &client, url, connect_timeout, progress: Arc::new(LastProgress::new()) };
-    let reply = calls.call(&wire, REPORT_CALL, report::encode_question(request).into()).await.ok()?;
-    let report = report::decode_facts(&reply.accepted().ok()?).ok()?;
+    let reply = calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
+    let report = report::decode_report(&reply.accepted().ok()?).ok()?;
     request.to.is_none_or(|to| to == report.node).then_some(report)
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn answer(State(ReportEndpoint { node, room }): State<ReportEnd
         return (StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response();
     };
     match take(node, request).await {
-        Ok(report) => ([(CONTENT_TYPE, message::CONTENT_TYPE)], report::encode_facts(&report)).into_response(),
+        Ok(report) => ([(CONTENT_TYPE, message::CONTENT_TYPE)], report::encode_report(&report)).into_response(),
         Err((status, why)) => (status, why).into_response(),
     }
 }
@@ -124,7 +124,7 @@ async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusC
     let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, MAX_REQUEST_BYTES)).await;
     let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()))?;
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
-    let request = report::decode_question(&bytes).map_err(|error| bad(error.to_string()))?;
+    let request = report::decode_request(&bytes).map_err(|error| bad(error.to_string()))?;
     let (own, cluster) = (node.members().own, node.members().cluster.clone());
     if request.cluster != *cluster {
         return Err((StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster }.to_string()));

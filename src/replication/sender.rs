@@ -14,7 +14,7 @@ use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, Transfer
 use super::transport::Transport;
 use crate::causality::{Dot, NodeId, Origin};
 use crate::format::message;
-use crate::format::state::{ChunkAnswer, ChunkOutcome};
+use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use crate::node::{NodeHandle, Observer, PushAttempt, TransferProgress};
 use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
 use crate::storage::{BatchLimit, StorageError};
@@ -145,8 +145,8 @@ impl Sender {
         };
         self.record_attempt(Some(peer), about, answer, Span::none());
         match outcome {
-            Ok(ChunkAnswer { answer, taken }) => {
-                self.handle.chunk_answered(self.link, answer, !matches!(taken, ChunkOutcome::Busy { .. }));
+            Ok(ChunkAnswer { answer, outcome }) => {
+                self.handle.chunk_answered(self.link, answer, !matches!(outcome, ChunkOutcome::Busy { .. }));
             }
             Err(failure) => self.handle.send_failed(self.link, failure.rejection()),
         }
@@ -166,17 +166,17 @@ impl Sender {
         self.adapt(outcome.as_ref().err());
         self.note_refusal(outcome.as_ref().err());
         let answer = outcome?;
-        self.chunk_answered(&chunk, &answer.taken)?;
+        self.chunk_answered(&chunk, &answer.outcome)?;
         Ok(answer)
     }
     /// Handles the peer's answer to a chunk.
-    fn chunk_answered(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> Result<(), PushFailure> {
+    fn chunk_answered(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
         let peer = transfer.peer();
         let is_first = transfer.progress().bytes == 0;
-        let has_moved = transfer.goes_on(chunk, taken, next_turn);
-        if let ChunkOutcome::Busy { with } = taken {
+        let has_moved = transfer.goes_on(chunk, outcome, next_turn);
+        if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
             // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
             if *with != self.handle.members().own {
@@ -189,14 +189,14 @@ impl Sender {
         }
         self.handle.chunk_sent(chunk.keys, chunk.body.len() as u64);
         let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress();
-        if is_first && (chunk.is_last || *taken != ChunkOutcome::All) {
+        if is_first && (chunk.is_last || *outcome != ChunkOutcome::All) {
             tracing::info!(
                 %peer,
                 keys = all_keys,
                 "node{peer} lacks ops that the log does not have any more: sending it this node's whole state, about {all_keys} keys"
             );
         }
-        if *taken == ChunkOutcome::All {
+        if *outcome == ChunkOutcome::All {
             let seconds = transfer.seconds();
             tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
             self.end_transfer();

@@ -15,7 +15,7 @@ use tracing::{Span, info_span};
 
 use super::failure::PushFailure;
 use crate::causality::{NodeId, VersionVector, WallMs};
-use crate::format::state::{self, ChunkOutcome, StateHead};
+use crate::format::state_transfer::{self, ChunkOutcome, StateHead};
 use crate::node::{NodeHandle, TransferProgress, wall_now};
 use crate::replica::{Key, Push, View};
 use crate::storage::{BatchLimit, LogHold, Snapshot, StorageError};
@@ -133,7 +133,7 @@ impl TransferSender {
         let read = tokio::task::spawn_blocking(move || {
             let found = snapshot.chunk(after.as_deref(), BatchLimit { ops: MAX_KEYS, bytes })?;
             let head = after.is_none().then_some(&*head);
-            let body = state::encode_chunk(&push, id, after.as_deref(), head, &found.keys, found.is_last);
+            let body = state_transfer::encode_chunk(&push, id, after.as_deref(), head, &found.keys, found.is_last);
             Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: found.keys.len() as u64 })
         });
         read.await.map_err(|error| PushFailure::Unreadable(error.to_string()))?.map_err(unreadable)
@@ -141,19 +141,19 @@ impl TransferSender {
 
     /// Continues from where the peer is after it got `chunk`. Returns whether that is progress. The next chunk can't be
     /// sent before `next_turn`, so the time without progress counts from then.
-    pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome, next_turn: Instant) -> bool {
-        let has_moved = self.takes_up(chunk, taken);
+    pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome, next_turn: Instant) -> bool {
+        let has_moved = self.takes_up(chunk, outcome);
         if has_moved {
             self.waits_since = next_turn;
         }
         has_moved
     }
 
-    fn takes_up(&mut self, chunk: &EncodedChunk, taken: &ChunkOutcome) -> bool {
-        if !matches!(taken, ChunkOutcome::Busy { .. }) {
+    fn takes_up(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> bool {
+        if !matches!(outcome, ChunkOutcome::Busy { .. }) {
             self.progress.bytes += chunk.body.len() as u64;
         }
-        match taken {
+        match outcome {
             ChunkOutcome::Busy { .. } => false,
             ChunkOutcome::All => {
                 self.progress.keys += chunk.keys;

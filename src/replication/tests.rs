@@ -13,7 +13,7 @@ use super::transport::Transport;
 use super::*;
 use crate::causality::{NodeId, VersionVector};
 use crate::format::message;
-use crate::format::state::{self, ChunkAnswer, ChunkOutcome};
+use crate::format::state_transfer::{self, ChunkAnswer, ChunkOutcome};
 use crate::replica::{Protocol, PushAnswer, Rejection, Statement};
 use crate::security::auth::{Keyring, Secrets, SharedKeyring};
 
@@ -168,10 +168,10 @@ async fn a_peer_of_a_version_without_state_transfer_is_told_from_one_that_is_not
 
 #[tokio::test]
 async fn the_last_chunk_may_be_answered_late() {
-    let answer = ChunkAnswer { answer: an_answer(), taken: ChunkOutcome::All };
+    let answer = ChunkAnswer { answer: an_answer(), outcome: ChunkOutcome::All };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let late = response("200 OK", message::CONTENT_TYPE, &state::encode_answer(&answer));
+    let late = response("200 OK", message::CONTENT_TYPE, &state_transfer::encode_answer(&answer));
     tokio::spawn(async move {
         let (mut connection, _) = listener.accept().await.unwrap();
         let mut request = [0; 4096];

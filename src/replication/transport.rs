@@ -13,7 +13,7 @@ use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
 use super::{CALL, SenderOptions, TRANSFER_CALL};
-use crate::format::state::{self, ChunkAnswer};
+use crate::format::state_transfer::{self, ChunkAnswer};
 use crate::format::{FormatError, message};
 use crate::replica::PushAnswer;
 
@@ -56,7 +56,7 @@ impl Transport {
     /// Sends one chunk of a state and waits for its answer.
     pub(super) async fn chunk(&mut self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let patience = if is_last { self.install_timeout } else { self.progress_timeout };
-        match self.exchange(TRANSFER_CALL, body, patience, state::decode_answer).await {
+        match self.exchange(TRANSFER_CALL, body, patience, state_transfer::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
         }

@@ -144,7 +144,7 @@ impl Storage for MemoryStorage {
         Ok(floor.clone())
     }
 
-    fn give_up_log(&self) -> Result<VersionVector, StorageError> {
+    fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
         Ok(self.write()?.floor.clone())
     }
 
@@ -157,7 +157,7 @@ impl Storage for MemoryStorage {
         self.holds.hold(|| disk.state.checkpoint.position)
     }
 
-    fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
         let number = {
             let mut disk = self.write()?;
             disk.transfers += 1;
@@ -170,7 +170,7 @@ impl Storage for MemoryStorage {
         let Ok(mut builder) = (builder as Box<dyn Any>).downcast::<MemoryStateBuilder>() else {
             return Err(StorageError::Engine("a state of another store can't be installed".to_owned()));
         };
-        builder.catch_up()?;
+        builder.replay_log()?;
         let mut disk = self.write()?;
         let (keys, installed) = builder.finish(self, &disk)?;
         let InstalledState { checkpoint, ancestry, floor } = installed.clone();

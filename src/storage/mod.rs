@@ -80,7 +80,7 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// Drops the damaged part of the log and everything before it, even if a peer still needs it. Peers can then get
     /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits.
     /// Returns the same version vector as [`trim`](Self::trim).
-    fn give_up_log(&self) -> Result<VersionVector, StorageError>;
+    fn drop_damaged_log(&self) -> Result<VersionVector, StorageError>;
 
     /// The damage found so far. Costs next to nothing.
     fn damage(&self) -> Damage;
@@ -90,7 +90,7 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
 
     /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
     /// nothing of it before it is installed. Earlier builders become invalid.
-    fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError>;
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError>;
 
     /// Brings a built state up to the end of the log and replaces the present state with it. The change is atomic, also
     /// on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
@@ -129,7 +129,7 @@ pub trait StateBuilder: Any + Send {
 
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
     /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
-    fn catch_up(&mut self) -> Result<u64, StorageError>;
+    fn replay_log(&mut self) -> Result<u64, StorageError>;
 }
 
 /// A closed part of the log, which is dropped as a whole.

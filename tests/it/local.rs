@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use causeway::causality::{Dot, NodeId, VersionVector};
 use causeway::format;
-use causeway::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use causeway::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway::http::{HttpOptions, router};
 use causeway::listen::{ListenOptions, ListenerEnd, serve};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
@@ -305,8 +305,8 @@ async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push
     let head = Some(StateHead { vector, ancestry, keys: keys.len() as u64 });
     let chunk = TransferChunk { push, transfer: getrandom::u64().unwrap(), after: None, head, keys, is_last: true };
     match if up.load(Ordering::SeqCst) { to.receive_chunk(chunk, 0).await.ok() } else { None } {
-        Some(ChunkAnswer { answer, taken }) => {
-            from.chunk_answered(link, answer, !matches!(taken, ChunkOutcome::Busy { .. }));
+        Some(ChunkAnswer { answer, outcome }) => {
+            from.chunk_answered(link, answer, !matches!(outcome, ChunkOutcome::Busy { .. }));
         }
         None => from.send_failed(link, None),
     }

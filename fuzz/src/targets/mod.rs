@@ -7,7 +7,8 @@ mod replica;
 
 use causeway_protocol::causality::{Incarnation, NodeId, Origin};
 use causeway_protocol::format::{
-    FormatError, ancestry, backup, base, checkpoint, frame, identity, message, op, report, siblings, state, token,
+    FormatError, ancestry, backup, base, checkpoint, frame, identity, message, op, report, siblings, state_transfer,
+    token,
 };
 
 pub use replica::replica;
@@ -64,11 +65,11 @@ pub fn push(input: &[u8]) {
     match kind {
         0 => same(&sealed(rest), message::decode_answer, message::encode_answer),
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
-        252 => same(&sealed(rest), state::decode_answer, state::encode_answer),
-        253 => same(&sealed(rest), state::decode_chunk, |chunk| {
+        252 => same(&sealed(rest), state_transfer::decode_answer, state_transfer::encode_answer),
+        253 => same(&sealed(rest), state_transfer::decode_chunk, |chunk| {
             let stored = chunk.keys.iter().map(|(key, read)| (key.to_string(), siblings::encode(read)));
             let keys: Vec<_> = stored.collect();
-            state::encode_chunk(
+            state_transfer::encode_chunk(
                 &chunk.push,
                 chunk.transfer,
                 chunk.after.as_deref(),
@@ -77,8 +78,8 @@ pub fn push(input: &[u8]) {
                 chunk.is_last,
             )
         }),
-        254 => same(&sealed(rest), report::decode_question, report::encode_question),
-        255 => same(&sealed(rest), report::decode_facts, report::encode_facts),
+        254 => same(&sealed(rest), report::decode_request, report::encode_request),
+        255 => same(&sealed(rest), report::decode_report, report::encode_report),
         _ => same(&sealed(rest), message::decode_push, |push| {
             let ops: Vec<Vec<u8>> = push.ops.iter().map(|read| op::encode(read)).collect();
             message::encode_push(push, &ops)

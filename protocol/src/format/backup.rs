@@ -7,7 +7,7 @@ use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::state::{HeadDto, KeyDto, StateHead, read_head, read_keys, write_head, write_keys};
+use super::state_transfer::{HeadDto, KeyDto, StateHead, read_head, read_keys, write_head, write_keys};
 use super::{FormatError, dto, siblings};
 use crate::causality::{NodeId, WallMs};
 use crate::replica::{Key, Siblings};

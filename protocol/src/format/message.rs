@@ -202,7 +202,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
     let StatementDto { node, boot, number, vector, protocol, wants_state } = dto;
     let node = NodeId(node);
     let said = |ProtocolDto { oldest, newest }| Protocol { oldest, newest };
-    let protocol = protocol.map_or(Protocol::UNSAID, said);
+    let protocol = protocol.map_or(Protocol::UNVERSIONED, said);
     if protocol.oldest > protocol.newest {
         return Err(FormatError::malformed(what, "its oldest version of the protocol is newer than its newest"));
     }

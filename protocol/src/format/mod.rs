@@ -19,7 +19,7 @@ pub mod message;
 pub mod op;
 pub mod report;
 pub mod siblings;
-pub mod state;
+pub mod state_transfer;
 #[cfg(test)]
 mod tests;
 pub mod token;

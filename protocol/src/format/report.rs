@@ -74,7 +74,7 @@ pub struct NodeReport {
     pub receipt: Option<WriteReceipt>,
     /// The state transfer to this node, if there is one.
     #[n(14)]
-    pub catching_up: Option<TransferReport>,
+    pub incoming_transfer: Option<TransferReport>,
     /// The number of ops in the log. Older versions, which never drop ops, leave it out.
     #[n(15)]
     pub log_ops: Option<u64>,
@@ -226,21 +226,21 @@ pub struct WriteReceipt {
     pub waits_for: Vec<Dot>,
 }
 
-pub fn encode_question(request: &ReportRequest) -> Vec<u8> {
+pub fn encode_request(request: &ReportRequest) -> Vec<u8> {
     dto::seal(VERSION, request)
 }
 
-pub fn decode_question(bytes: &[u8]) -> Result<ReportRequest, FormatError> {
+pub fn decode_request(bytes: &[u8]) -> Result<ReportRequest, FormatError> {
     let request: ReportRequest = dto::open(REQUEST, VERSION, bytes)?;
     request.about.map_or(Ok(()), |dot| dto::check_dot(REQUEST, dot).map(drop))?;
     Ok(request)
 }
 
-pub fn encode_facts(report: &NodeReport) -> Vec<u8> {
+pub fn encode_report(report: &NodeReport) -> Vec<u8> {
     dto::seal(VERSION, report)
 }
 
-pub fn decode_facts(bytes: &[u8]) -> Result<NodeReport, FormatError> {
+pub fn decode_report(bytes: &[u8]) -> Result<NodeReport, FormatError> {
     let report: NodeReport = dto::open(REPORT, VERSION, bytes)?;
     let of_receipt = report.receipt.iter().flat_map(|receipt| receipt.waits_for.iter().chain([&receipt.dot]));
     report.vector.iter().chain(of_receipt).try_for_each(|dot| dto::check_dot(REPORT, *dot).map(drop))?;

@@ -65,7 +65,7 @@ pub enum Input {
         answer: PushAnswer,
         /// Whether the peer used the chunk. If not, it is busy with another node's state or earlier chunks of this one,
         /// or the chunk does not fit what it has. This node then waits before it offers the next.
-        taken: bool,
+        accepted: bool,
     },
     /// The log was trimmed. It no longer contains the ops that `floor` includes.
     Trimmed {

@@ -1,7 +1,7 @@
 //! The idempotency cache. If a client repeats a write with the same idempotency key, the replica answers with the op of
 //! the first request and writes nothing.
 //!
-//! The cache holds the ops of this node's log that arrived in the last [`REPEATS_MS`], at most [`MAX_KEYS`]; the oldest
+//! The cache holds the ops of this node's log that arrived in the last [`IDEMPOTENCY_TTL_MS`], at most [`MAX_KEYS`]; the oldest
 //! go first. An op travels with its key, so every node that has the op recognizes a repeated request. If two nodes
 //! accept the same key before they have each other's op, there are two ops. On each node, the one that arrived first
 //! counts.
@@ -21,7 +21,7 @@ use crate::causality::{Dot, Hlc};
 
 /// How long an op is found by its idempotency key. Counts from the op's arrival, or after a restart from its clock
 /// reading.
-pub const REPEATS_MS: u64 = 10 * 60 * 1_000;
+pub const IDEMPOTENCY_TTL_MS: u64 = 10 * 60 * 1_000;
 
 /// The most ops in the cache. Each takes about 250 bytes.
 const MAX_KEYS: usize = 100_000;
@@ -88,7 +88,11 @@ impl IdempotencyCache {
     pub(super) fn note(&mut self, now: Now, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
         self.forget_old(now);
-        self.remember(key.clone(), MonoMs(now.mono.0.saturating_add(REPEATS_MS)), IdempotencyEntry::of(position, op));
+        self.remember(
+            key.clone(),
+            MonoMs(now.mono.0.saturating_add(IDEMPOTENCY_TTL_MS)),
+            IdempotencyEntry::of(position, op),
+        );
     }
 
     fn find(&mut self, now: Now, key: &str) -> Option<IdempotencyEntry> {
@@ -112,8 +116,8 @@ impl IdempotencyCache {
     fn forget_old(&mut self, now: Now) {
         for (key, hlc, cached) in std::mem::take(&mut self.earlier).0 {
             let age = now.wall.0.saturating_sub(hlc.wall().0);
-            if age < REPEATS_MS {
-                self.remember(key, MonoMs(now.mono.0.saturating_add(REPEATS_MS - age)), cached);
+            if age < IDEMPOTENCY_TTL_MS {
+                self.remember(key, MonoMs(now.mono.0.saturating_add(IDEMPOTENCY_TTL_MS - age)), cached);
             }
         }
         while self.order.front().is_some_and(|(until, _)| *until <= now.mono) {
@@ -242,29 +246,29 @@ mod tests {
         idempotency.note(later(5), 2, &op("b", 2, START.wall));
         // The first op with a key counts, and a later one does not extend its time.
         idempotency.note(later(7), 3, &op("a", 3, START.wall));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "a"), Some(1));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS), "a"), None);
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 4), "b"), Some(2));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 5), "b"), None);
-        idempotency.note(later(REPEATS_MS + 6), 4, &op("a", 4, START.wall));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS + 7), "a"), Some(4));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS - 1), "a"), Some(1));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS), "a"), None);
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 4), "b"), Some(2));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 5), "b"), None);
+        idempotency.note(later(IDEMPOTENCY_TTL_MS + 6), 4, &op("a", 4, START.wall));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 7), "a"), Some(4));
     }
 
     #[test]
     fn after_a_start_the_age_of_an_op_is_that_of_its_clock_reading() {
         let mut earlier = KeyedOps::default();
         let ago = |ms: u64| WallMs(START.wall.0 - ms);
-        earlier.note(1, &op("too old", 1, ago(REPEATS_MS)));
-        earlier.note(2, &op("a", 2, ago(REPEATS_MS - 10)));
+        earlier.note(1, &op("too old", 1, ago(IDEMPOTENCY_TTL_MS)));
+        earlier.note(2, &op("a", 2, ago(IDEMPOTENCY_TTL_MS - 10)));
         earlier.note(3, &op("of a fast clock", 3, later(60_000).wall));
-        earlier.note(4, &op("behind it", 4, ago(REPEATS_MS - 20)));
+        earlier.note(4, &op("behind it", 4, ago(IDEMPOTENCY_TTL_MS - 20)));
         let mut idempotency = IdempotencyCache::new(earlier.clone());
         assert_eq!(found(&mut idempotency, START, "too old"), None);
         assert_eq!(found(&mut idempotency, later(9), "a"), Some(2));
         assert_eq!(found(&mut idempotency, later(10), "a"), None);
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "of a fast clock"), Some(3));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS - 1), "behind it"), Some(4));
-        assert_eq!(found(&mut idempotency, later(REPEATS_MS), "behind it"), None);
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS - 1), "of a fast clock"), Some(3));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS - 1), "behind it"), Some(4));
+        assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS), "behind it"), None);
 
         // If the logged op's key had expired at the start, the next op with that key counts.
         let mut idempotency = IdempotencyCache::new(earlier);

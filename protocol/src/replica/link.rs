@@ -299,7 +299,7 @@ impl Replica {
     /// Returns when to ask an answering peer for a new statement, if nothing else is sent to it.
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
-        let ReplicaOptions { digest_interval_ms: interval_ms, digests_an_interval: share, .. } = self.options;
+        let ReplicaOptions { digest_interval_ms: interval_ms, digests_per_interval: share, .. } = self.options;
         if link.stuck {
             return MonoMs(last_sent.0 + interval_ms);
         }

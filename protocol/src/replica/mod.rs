@@ -39,7 +39,7 @@
 //! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
 //!
 //! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. Peers that
-//! make progress or lack nothing are asked in turn: at most `digests_an_interval` of them in each interval. So the
+//! make progress or lack nothing are asked in turn: at most `digests_per_interval` of them in each interval. So the
 //! traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its own: the
 //! next statement shows what is missing.
 //!
@@ -97,7 +97,7 @@ pub use effect::{
     AcceptedWrite, Append, Checkpoint, Effect, IdempotentRequest, Input, InstalledState, LinkId, LinkView, MonoMs, Now,
     OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write, WriteError,
 };
-pub use idempotency::{KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES, REPEATS_MS};
+pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Entry, Key, Op, TraceContext, Value};
 pub use protocol::{Feature, Protocol};
@@ -160,7 +160,7 @@ pub struct ReplicaOptions {
     pub digest_interval_ms: u64,
     /// How many peers are asked for a statement in each digest interval. With more peers, each is asked less often,
     /// except those that lack ops and make no progress.
-    pub digests_an_interval: usize,
+    pub digests_per_interval: usize,
 }
 
 impl ReplicaOptions {
@@ -177,7 +177,7 @@ impl ReplicaOptions {
             max_waiting_bytes: 64 << 20,
             forward_after_ms: 500,
             digest_interval_ms: 500,
-            digests_an_interval: 8,
+            digests_per_interval: 8,
         }
     }
 }
@@ -282,7 +282,9 @@ impl Replica {
             Input::SendFailed { link, rejection } => self.send_failed(now, link, rejection, &mut effects),
             Input::Persisted { through } => self.persisted(through, &mut effects),
             Input::PersistFailed => self.persist_failed(&mut effects),
-            Input::ChunkAnswered { link, answer, taken } => self.chunk_answered(now, link, answer, taken, &mut effects),
+            Input::ChunkAnswered { link, answer, accepted } => {
+                self.chunk_answered(now, link, answer, accepted, &mut effects)
+            }
             Input::Trimmed { floor } => self.trimmed(&floor),
             Input::Installed(installed) => self.installed(now, *installed, states, &mut effects),
             Input::WantsState(wants) => {

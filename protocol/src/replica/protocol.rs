@@ -28,7 +28,7 @@ impl Protocol {
     pub const OWN: Self = Self { oldest: 1, newest: 2 };
 
     /// The versions of a node whose statements name none: release 0.1.0.
-    pub const UNSAID: Self = Self { oldest: 1, newest: 1 };
+    pub const UNVERSIONED: Self = Self { oldest: 1, newest: 1 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {

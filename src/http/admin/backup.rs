@@ -20,7 +20,7 @@ use tracing::Instrument;
 
 use super::{AdminState, SharedAdminState};
 use crate::format::backup::{self, BackupHead, BackupWriter};
-use crate::format::state::StateHead;
+use crate::format::state_transfer::StateHead;
 use crate::http::common::access::KeyAccess;
 use crate::http::common::blocking::blocking;
 use crate::http::common::problem::{self, Kind, Problem};

@@ -155,7 +155,7 @@ impl From<&NodeReport> for NodeReportView {
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,
             log_ops: report.log_ops.unwrap_or(report.position),
-            catching_up: report.catching_up.map(TransferView::from),
+            catching_up: report.incoming_transfer.map(TransferView::from),
             vector: vector(report.vector.iter().copied()),
             removed: members.map(|members| members.removed.clone()),
             unknown_members: members.map(|members| members.unknown.iter().map(UnknownMemberView::from).collect()),

@@ -277,7 +277,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
             redundant: view.redundant_ops,
             pushes: view.received_pushes,
         },
-        catching_up: report.catching_up.map(TransferView::from),
+        catching_up: report.incoming_transfer.map(TransferView::from),
         peers: report.links.iter().enumerate().map(|(index, link)| peer(node, view, index, link)).collect(),
     })
 }

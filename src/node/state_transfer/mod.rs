@@ -12,15 +12,15 @@ pub(super) use receiver::TransferReceiver;
 
 use super::command::Command;
 use super::handle::{NodeHandle, PushError};
-use crate::format::state::{ChunkAnswer, ChunkOutcome, TransferChunk};
+use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, TransferChunk};
 use crate::replica::{Input, LinkId, PushAnswer, Rejection};
 use crate::storage::StorageError;
 use receiver::ReceiveStep;
 
 impl NodeHandle {
     /// Passes on a peer's answer to a chunk of this node's state.
-    pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, taken: bool) {
-        self.feed(Input::ChunkAnswered { link, answer, taken });
+    pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, accepted: bool) {
+        self.feed(Input::ChunkAnswered { link, answer, accepted });
     }
 
     /// Sets the progress of this node's state transfer to a peer; `None` if there is none.
@@ -60,7 +60,7 @@ impl NodeHandle {
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
         match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
-            ReceiveStep::Answer(taken) => Ok(ChunkAnswer { answer, taken }),
+            ReceiveStep::Answer(outcome) => Ok(ChunkAnswer { answer, outcome }),
             ReceiveStep::Complete(builder, progress) => {
                 let (reply, outcome) = oneshot::channel();
                 let install = Command::Install { builder, progress, reply };
@@ -68,7 +68,7 @@ impl NodeHandle {
                 let outcome = outcome.await;
                 self.shared.transfer_receiver.installed();
                 outcome.map_err(|_| PushError::Stopping)?.map_err(failed)?;
-                Ok(ChunkAnswer { answer: self.push(push).await?, taken: ChunkOutcome::All })
+                Ok(ChunkAnswer { answer: self.push(push).await?, outcome: ChunkOutcome::All })
             }
         }
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use super::progress::{TransferProgress, Transfers};
 use crate::causality::{NodeId, VersionVector};
-use crate::format::state::{ChunkOutcome, StateHead, TransferChunk};
+use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use crate::node::{lock, wall_now};
 use crate::replica::{Key, View};
 use crate::storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
@@ -83,8 +83,8 @@ impl TransferReceiver {
             let with = self.transfers.incoming().map_or(sender, |progress| progress.peer);
             return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with }));
         };
-        if let Some(taken) = self.begin(&mut open, &chunk, own, view, storage)? {
-            return Ok(ReceiveStep::Answer(taken));
+        if let Some(outcome) = self.begin(&mut open, &chunk, own, view, storage)? {
+            return Ok(ReceiveStep::Answer(outcome));
         }
         let Some(incoming) = open.as_mut() else { return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(None))) };
         incoming.heard = Instant::now();
@@ -167,7 +167,7 @@ impl TransferReceiver {
         let progress = TransferProgress { peer: sender, began: wall_now(), keys: 0, bytes: 0, all_keys: *keys };
         self.transfers.set_incoming(Some(progress));
         let peer = PeerState { vector: vector.clone(), ancestry: ancestry.clone() };
-        let begun = storage.begin_state(peer, basis).inspect_err(|_| self.transfers.set_incoming(None));
+        let begun = storage.begin_state_transfer(peer, basis).inspect_err(|_| self.transfers.set_incoming(None));
         let builder = match begun {
             Err(StorageError::Unfit(why)) => {
                 self.log_unfit(sender, &why);
@@ -227,7 +227,7 @@ impl OpenTransfer {
             return Ok(false);
         }
         for _ in 0..MAX_ROUNDS {
-            if self.builder.catch_up()? <= FEW_OPS {
+            if self.builder.replay_log()? <= FEW_OPS {
                 break;
             }
         }

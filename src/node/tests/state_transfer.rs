@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::causality::VersionVector;
-use crate::format::state::{ChunkOutcome, StateHead, TransferChunk};
+use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use crate::storage::KeyChunk;
 
 /// A peer that sends its state.
@@ -64,7 +64,7 @@ impl Peer {
 }
 
 async fn give(node: &NodeHandle, chunk: TransferChunk) -> ChunkOutcome {
-    node.receive_chunk(chunk, 100).await.unwrap().taken
+    node.receive_chunk(chunk, 100).await.unwrap().outcome
 }
 
 fn up_to(key: &str) -> ChunkOutcome {

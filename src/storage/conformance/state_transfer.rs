@@ -154,7 +154,7 @@ pub(super) fn siblings_that_come_with_a_state_arrive_behind_all_others<S: Subjec
     drop((both, peer.deliver(shared.op.clone())));
     let appends = [own.write(&[("k", Some("own 1"))], false), own.deliver(shared.op)];
     commit(&store, &appends, &own);
-    let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
     let append = own.write(&[("k", Some("own 2"))], false);
     commit(&store, &[append], &own);
@@ -175,7 +175,7 @@ pub(super) fn snapshots_from_before_a_state_was_installed_stay_readable<S: Subje
     commit(&store, &[append], &own);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
     let old = store.snapshot().unwrap();
-    let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
     assert_eq!(values(&store.siblings("k").unwrap()), ["own"], "nothing is seen before it is installed");
     store.install(builder).unwrap();
@@ -197,9 +197,9 @@ pub(super) fn a_state_that_is_not_installed_leaves_nothing<S: Subject>() {
     let append = own.write(&[("k", Some("own"))], false);
     commit(&store, &[append], &own);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
-    let mut given_up = store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let mut given_up = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     given_up.put(peer.keys(), Some("yours")).unwrap();
-    let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), Some("yours")).unwrap();
     match given_up.put(vec![], None) {
         Ok(()) => assert!(store.install(given_up).is_err(), "another was begun"),
@@ -222,14 +222,14 @@ pub(super) fn a_state_transfer_needs_all_keys_in_order<S: Subject>() {
     let (store, _) = subject.open();
     peer.write(&[("a", Some("1")), ("b", Some("1")), ("c", Some("1"))], false);
     let keys = peer.keys();
-    let begin = || store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let begin = || store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     let mut builder = begin();
     let reversed = vec![keys[1].clone(), keys[0].clone()];
     assert!(builder.put(reversed, None).is_err());
     assert!(builder.put(vec![keys[1].clone()], Some("a")).is_err(), "behind what it says");
     builder.put(vec![keys[0].clone()], Some("a")).unwrap();
     assert!(builder.put(vec![keys[0].clone()], Some("b")).is_err(), "twice");
-    assert!(builder.catch_up().is_err(), "not all are there");
+    assert!(builder.replay_log().is_err(), "not all are there");
     assert!(store.install(builder).is_err());
     let mut builder = begin();
     builder.put(vec![], Some("a")).unwrap();
@@ -245,9 +245,9 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store<S: Subject>() {
     peer.restart();
     peer.write(&[("b", Some("2"))], false);
     let (store, _) = subject.open();
-    let mut builder = store.begin_state(peer.state(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
-    assert_eq!(builder.catch_up().unwrap(), 0);
+    assert_eq!(builder.replay_log().unwrap(), 0);
     let installed = store.install(builder).unwrap();
     assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
     assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));

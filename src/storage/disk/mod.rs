@@ -346,7 +346,7 @@ impl Storage for DiskStorage {
         self.shared.published.load().has_many_tombstones()
     }
 
-    fn give_up_log(&self) -> Result<VersionVector, StorageError> {
+    fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         let Some((through, with_last)) = self.shared.log.damaged_through() else { return Ok(commits.floor.clone()) };
         if with_last {
@@ -373,7 +373,7 @@ impl Storage for DiskStorage {
         self.shared.holds.hold(|| self.shared.published.load().position())
     }
 
-    fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
         // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
         Ok(Box::new(DiskStateBuilder::begin(self.shared.clone(), &self.generations, peer, basis, commits)?))

@@ -11,7 +11,7 @@ use super::engine::Engine;
 use super::replayed::ReplayedChanges;
 use crate::causality::{Hlc, VersionVector, WallMs};
 use crate::format;
-use crate::replica::{KeyedOps, REPEATS_MS, Recovered};
+use crate::replica::{IDEMPOTENCY_TTL_MS, KeyedOps, Recovered};
 use crate::storage::StorageError;
 use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 
@@ -36,7 +36,7 @@ pub(super) fn recover(
         return Err(StorageError::damaged("the store", problem));
     }
     engine.compactor.has_checkpoint(after);
-    let recent = Hlc::at(WallMs(checkpoint.hlc.wall().0.saturating_sub(REPEATS_MS)));
+    let recent = Hlc::at(WallMs(checkpoint.hlc.wall().0.saturating_sub(IDEMPOTENCY_TTL_MS)));
     let from = log.position_before(recent, RECENT_BYTES)?.min(after);
     let recovered = Recovered { checkpoint, ancestry, keyed: KeyedOps::default(), floor: VersionVector::new() };
     let mut recovery = Recovery { engine, after, recovered, redo: ReplayedChanges::new(engine), before_files };

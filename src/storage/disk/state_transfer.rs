@@ -149,7 +149,7 @@ impl StateBuilder for DiskStateBuilder {
         written.write()
     }
 
-    fn catch_up(&mut self) -> Result<u64, StorageError> {
+    fn replay_log(&mut self) -> Result<u64, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
         let replayed = self.replay_to(self.shared.published.load().position())?;

@@ -70,7 +70,7 @@ impl StateBuilder for MemoryStateBuilder {
         self.incoming.merge(own, keys, through, keep)
     }
 
-    fn catch_up(&mut self) -> Result<u64, StorageError> {
+    fn replay_log(&mut self) -> Result<u64, StorageError> {
         self.incoming.check_whole()?;
         let disk = self.store.read();
         let mut replayed = 0;

@@ -98,12 +98,12 @@ impl Storage for Faulty {
         self.inner.hold_log()
     }
 
-    fn begin_state(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
-        self.inner.begin_state(peer, basis)
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<dyn StateBuilder>, StorageError> {
+        self.inner.begin_state_transfer(peer, basis)
     }
 
-    fn give_up_log(&self) -> Result<VersionVector, StorageError> {
-        self.inner.give_up_log()
+    fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
+        self.inner.drop_damaged_log()
     }
 
     fn damage(&self) -> Damage {

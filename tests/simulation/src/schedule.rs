@@ -48,7 +48,7 @@ pub struct Settings {
     /// The most keys in a chunk of a state transfer.
     pub chunk_keys: usize,
     /// How many idle peers a node sends a digest to in one interval. If it has more, they take turns.
-    pub digests_an_interval: usize,
+    pub digests_per_interval: usize,
 }
 
 /// One step of a schedule.
@@ -160,7 +160,7 @@ pub fn generate(seed: u64) -> Schedule {
     let mut settings = settings(&mut rng);
     if seed % 4 == 3 {
         // As in a cluster with many more nodes.
-        settings.digests_an_interval = 1;
+        settings.digests_per_interval = 1;
     }
     let end = rng.u64(5..20) * SECOND;
     let mut steps = client_steps(&mut rng, &settings, end);
@@ -186,7 +186,7 @@ fn settings(rng: &mut Rng) -> Settings {
         siblings: *pick(rng, &[3, 64]),
         log_runs: None,
         chunk_keys: 1,
-        digests_an_interval: 8,
+        digests_per_interval: 8,
     }
 }
 

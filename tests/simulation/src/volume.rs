@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Ancestry, Dot, Origin, VersionVector};
 use causeway_protocol::format;
-use causeway_protocol::format::state::StateHead;
+use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
     Append, Checkpoint, IncomingState, InstalledState, Key, KeyStates, OpRange, PeerState, Recovered, Siblings,
     Unreadable,

@@ -12,7 +12,7 @@ use crate::format::report::{
     DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport, UnknownMember,
     WriteReceipt,
 };
-use crate::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
     Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
     TraceContext,
@@ -161,7 +161,7 @@ pub(super) fn backup() -> (BackupHead, Vec<(Key, Siblings)>) {
 }
 
 pub(super) fn state_answers() -> [ChunkAnswer; 4] {
-    let answered = |taken| ChunkAnswer { answer: answer(), taken };
+    let answered = |outcome| ChunkAnswer { answer: answer(), outcome };
     [
         answered(ChunkOutcome::Busy { with: NodeId(2) }),
         answered(ChunkOutcome::UpTo(Some("grün".into()))),
@@ -229,7 +229,7 @@ pub(super) fn node_report() -> NodeReport {
             visible_ms: Some(1_795_000_000_001),
             waits_for: vec![dot(2, 0x5555_6666_7777_8888, 1)],
         }),
-        catching_up: None,
+        incoming_transfer: None,
         log_ops: None,
         duplicate_ids: vec![],
         members: None,
@@ -248,7 +248,7 @@ pub(super) fn report_with_transfers() -> NodeReport {
         left_ms: Some(9_000),
     };
     let links = vec![LinkReport { state_transfer: Some(transfer(100)), ..LinkReport::default() }];
-    NodeReport { catching_up: Some(transfer(200)), log_ops: Some(7), links, ..NodeReport::default() }
+    NodeReport { incoming_transfer: Some(transfer(200)), log_ops: Some(7), links, ..NodeReport::default() }
 }
 
 /// The report of a node that knows duplicate node ids.

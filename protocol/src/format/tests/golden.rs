@@ -7,7 +7,7 @@ use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
-use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state, token};
+use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state_transfer, token};
 use crate::replica::{Protocol, Push, PushAnswer, Statement};
 
 macro_rules! golden {
@@ -38,16 +38,16 @@ golden!(
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
-golden!(report_request, examples::report_request(), report::encode_question, report::decode_question);
-golden!(node_report, examples::node_report(), report::encode_facts, report::decode_facts);
+golden!(report_request, examples::report_request(), report::encode_request, report::decode_request);
+golden!(node_report, examples::node_report(), report::encode_report, report::decode_report);
 golden!(
     report_with_transfers,
     "protocol2",
     examples::report_with_transfers(),
-    report::encode_facts,
-    report::decode_facts
+    report::encode_report,
+    report::decode_report
 );
-golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state::decode_chunk);
+golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state_transfer::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });
@@ -55,18 +55,24 @@ golden!(
     report_request_with_sender,
     "protocol2",
     examples::report_request_with_sender(),
-    report::encode_question,
-    report::decode_question
+    report::encode_request,
+    report::decode_request
 );
-golden!(report_with_members, "protocol2", examples::report_with_members(), report::encode_facts, report::decode_facts);
+golden!(
+    report_with_members,
+    "protocol2",
+    examples::report_with_members(),
+    report::encode_report,
+    report::decode_report
+);
 golden!(
     report_with_duplicate_ids,
     "protocol2",
     examples::report_with_duplicate_ids(),
-    report::encode_facts,
-    report::decode_facts
+    report::encode_report,
+    report::decode_report
 );
-golden!(report_with_damage, "protocol2", examples::report_with_damage(), report::encode_facts, report::decode_facts);
+golden!(report_with_damage, "protocol2", examples::report_with_damage(), report::encode_report, report::decode_report);
 golden!(
     answer_with_duplicate_id,
     "protocol2",
@@ -96,7 +102,7 @@ golden!(
 
 /// A statement as read from version 0.1.0, which does not name its protocol versions.
 fn of_version_1(statement: Statement) -> Statement {
-    Statement { protocol: Protocol::UNSAID, ..statement }
+    Statement { protocol: Protocol::UNVERSIONED, ..statement }
 }
 
 #[test]
@@ -113,10 +119,10 @@ fn messages_of_version_1_are_read() {
 fn state_answers() {
     let stored: Vec<&str> = include_str!("../fixtures/protocol2/state_answers.hex").lines().collect();
     let answers = examples::state_answers();
-    let written = answers.each_ref().map(|answer| hex(&state::encode_answer(answer)));
+    let written = answers.each_ref().map(|answer| hex(&state_transfer::encode_answer(answer)));
     assert_eq!(written.as_slice(), stored, "the bytes written have changed");
     for (line, answer) in stored.into_iter().zip(answers) {
-        assert_eq!(state::decode_answer(&unhex(line)), Ok(answer));
+        assert_eq!(state_transfer::decode_answer(&unhex(line)), Ok(answer));
     }
 }
 

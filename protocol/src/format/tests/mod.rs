@@ -33,11 +33,11 @@ const DECODERS: [(&str, Decode); 14] = [
     ("push", |bytes| message::decode_push(bytes).map(drop)),
     ("answer", |bytes| message::decode_answer(bytes).map(drop)),
     ("rejection", |bytes| message::decode_rejection(bytes).map(drop)),
-    ("report request", |bytes| report::decode_question(bytes).map(drop)),
-    ("node report", |bytes| report::decode_facts(bytes).map(drop)),
-    ("chunk of a state", |bytes| super::state::decode_chunk(bytes).map(drop)),
+    ("report request", |bytes| report::decode_request(bytes).map(drop)),
+    ("node report", |bytes| report::decode_report(bytes).map(drop)),
+    ("chunk of a state", |bytes| super::state_transfer::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| super::backup::decode_part(bytes).map(drop)),
-    ("answer to a chunk", |bytes| super::state::decode_answer(bytes).map(drop)),
+    ("answer to a chunk", |bytes| super::state_transfer::decode_answer(bytes).map(drop)),
 ];
 
 proptest! {

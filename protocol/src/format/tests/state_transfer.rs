@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::examples;
 use super::strategies::{any_chunk, any_state_answer};
 use crate::format::op::MAX_KEY_BYTES;
-use crate::format::state::{TransferChunk, decode_answer, decode_chunk, encode_answer, encode_chunk};
+use crate::format::state_transfer::{TransferChunk, decode_answer, decode_chunk, encode_answer, encode_chunk};
 use crate::format::{FormatError, siblings};
 use crate::replica::Siblings;
 

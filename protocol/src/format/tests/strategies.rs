@@ -12,7 +12,7 @@ use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, SeenOp
 use crate::format::MAX_COUNTER;
 use crate::format::backup::BackupHead;
 use crate::format::base::Base;
-use crate::format::state::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
     Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
     TraceContext,
@@ -173,12 +173,12 @@ pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Key, Siblings)>> {
 }
 
 pub(super) fn any_state_answer() -> impl Strategy<Value = ChunkAnswer> {
-    let taken = prop_oneof![
+    let outcome = prop_oneof![
         any::<u32>().prop_map(|with| ChunkOutcome::Busy { with: NodeId(with) }),
         option::of(any_text()).prop_map(ChunkOutcome::UpTo),
         Just(ChunkOutcome::All),
     ];
-    (any_answer(), taken).prop_map(|(answer, taken)| ChunkAnswer { answer, taken })
+    (any_answer(), outcome).prop_map(|(answer, outcome)| ChunkAnswer { answer, outcome })
 }
 
 pub(super) fn any_rejection() -> impl Strategy<Value = Rejection> {

@@ -35,11 +35,11 @@ impl Replica {
         now: Now,
         id: LinkId,
         answer: PushAnswer,
-        taken: bool,
+        accepted: bool,
         effects: &mut Vec<Effect>,
     ) {
         self.answered(now, id, &[], answer, effects);
-        if let Some(link) = self.links.get_mut(id.0).filter(|_| !taken) {
+        if let Some(link) = self.links.get_mut(id.0).filter(|_| !accepted) {
             link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
     }

@@ -23,11 +23,11 @@ fn a_peer_that_wants_a_state_gets_it_though_it_lacks_nothing_and_until_it_does_n
     let mut single = SingleReplica::new(Some(PEER));
     let effects = single.answered(Vec::new(), wants(1), Vec::new());
     assert!(sent(&effects).is_some_and(|send| send.state && !send.probe), "{effects:?}");
-    let answered = |number, taken, wants_state| {
+    let answered = |number, accepted, wants_state| {
         let receiver = Statement { wants_state, ..wants(number) };
         let (implied, missing) = (Vec::new(), Vec::new());
         let answer = PushAnswer { receiver, implied, missing, redundant: 0, duplicate_ms: None };
-        Input::ChunkAnswered { link: LinkId(0), answer, taken }
+        Input::ChunkAnswered { link: LinkId(0), answer, accepted }
     };
     let effects = single.feed(answered(2, true, true));
     assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");

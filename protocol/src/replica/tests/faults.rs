@@ -407,9 +407,9 @@ fn a_peer_that_would_have_to_understand_more_than_it_does_is_known() {
     says(&mut single, Protocol::OWN, 0);
     assert_eq!(not_understood(&single), None);
     assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::OWN));
-    says(&mut single, Protocol::UNSAID, 3);
+    says(&mut single, Protocol::UNVERSIONED, 3);
     assert_eq!(not_understood(&single), Some(Feature::StateTransfer));
-    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::UNSAID));
-    says(&mut single, Protocol::UNSAID, 4);
+    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::UNVERSIONED));
+    says(&mut single, Protocol::UNVERSIONED, 4);
     assert_eq!(not_understood(&single), None, "the log has all that it lacks");
 }

@@ -306,7 +306,7 @@ impl World {
                 self.messages.push_back(Message::ChunkAnswer { from: to, to: from, link, answer });
             }
             Message::ChunkAnswer { to, link, answer, .. } => {
-                self.feed(to, Input::ChunkAnswered { link, answer, taken: true });
+                self.feed(to, Input::ChunkAnswered { link, answer, accepted: true });
             }
             Message::Answer { to, link, carried, outcome, .. } => self.feed(
                 to,

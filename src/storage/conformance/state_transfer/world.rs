@@ -122,7 +122,7 @@ impl<S: Subject> World<S> {
         }
         builder.put(keys, None).unwrap();
         if script.replays_log {
-            while builder.catch_up().unwrap() > 0 {}
+            while builder.replay_log().unwrap() > 0 {}
         }
         script.between.iter().for_each(|step| self.own_step(step));
         let floor = self.expected_floor(&peer);
@@ -145,13 +145,13 @@ impl<S: Subject> World<S> {
     }
 
     fn begin(&self, peer: &Node, on_log: bool) -> Box<dyn StateBuilder> {
-        let begin = |basis| self.store().begin_state(peer.state(), basis);
+        let begin = |basis| self.store().begin_state_transfer(peer.state(), basis);
         if !on_log {
             return begin(MergeBase::State).unwrap();
         }
         let mut ancestry = self.own.ancestry.clone();
         peer.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
-        let floor = self.store().give_up_log().unwrap();
+        let floor = self.store().drop_damaged_log().unwrap();
         match begin(MergeBase::Log) {
             Err(StorageError::Unfit(_)) if !ancestry.includes(&peer.checkpoint.vector, &floor) => {
                 begin(MergeBase::State).unwrap()

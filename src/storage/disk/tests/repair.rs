@@ -82,9 +82,9 @@ fn damaged_keys_are_noted_and_had_again_from_a_peer_and_the_log() {
         keys(&store).engine().compactor.wait_for_flush().unwrap();
     }
     let (state, had) = peer(&["first key", "second key"]);
-    let mut builder = store.begin_state(state, MergeBase::Log).unwrap();
+    let mut builder = store.begin_state_transfer(state, MergeBase::Log).unwrap();
     builder.put(had, None).unwrap();
-    while builder.catch_up().unwrap() > 0 {}
+    while builder.replay_log().unwrap() > 0 {}
     log.write(&store, OWN.dot(40), &[("last", Some("last"))]);
     let installed = store.install(builder).unwrap();
     assert!(installed.ancestry.includes(&installed.checkpoint.vector, &log.checkpoint.vector));
@@ -101,15 +101,15 @@ fn what_neither_the_log_nor_the_peer_has_is_not_given_up() {
     let (store, log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
     store.trim(2).unwrap();
     let (state, _) = peer(&["first key"]);
-    let refused = store.begin_state(state, MergeBase::Log).map(drop);
+    let refused = store.begin_state_transfer(state, MergeBase::Log).map(drop);
     assert!(matches!(&refused, Err(StorageError::Unfit(_))), "{refused:?}");
     // The transfer begins while the log still has the ops that it needs, and fails after they are given up.
     let (state, had) = peer(&["first key", "second key"]);
-    let mut builder = store.begin_state(state, MergeBase::Log).unwrap();
+    let mut builder = store.begin_state_transfer(state, MergeBase::Log).unwrap();
     builder.put(had, None).unwrap();
     flip_in_files(&path(&directory).join("store/log"), "third key");
-    assert!(matches!(builder.catch_up(), Err(StorageError::Damaged { .. })));
-    store.give_up_log().unwrap();
+    assert!(matches!(builder.replay_log(), Err(StorageError::Damaged { .. })));
+    store.drop_damaged_log().unwrap();
     assert!(matches!(store.install(builder), Err(StorageError::Unfit(_))));
     assert_eq!(held(&store), expected(&["first key", "second key", "third key"]));
     assert_eq!(store.commits.lock().unwrap().checkpoint, log.checkpoint);
@@ -122,12 +122,12 @@ fn a_damaged_log_is_given_up_and_the_keys_stay() {
         let directory = OnDisk::new();
         let options = DiskOptions { segment_bytes, ..IN_CHUNKS };
         let (store, mut log) = store(&directory, options, &["first key", "second key", "third key"]);
-        assert_eq!(store.give_up_log().unwrap(), VersionVector::new(), "it is whole");
+        assert_eq!(store.drop_damaged_log().unwrap(), VersionVector::new(), "it is whole");
         let _hold = store.hold_log();
         flip_in_files(&path(&directory).join("store/log"), damaged);
         assert!(matches!(store.ops(&[range(OWN, 1, 3)], ALL), Err(StorageError::Damaged { .. })));
         assert!(store.damage().log && !store.damage().keys);
-        let floor = store.give_up_log().unwrap();
+        let floor = store.drop_damaged_log().unwrap();
         assert_eq!(floor, [OWN.dot(3 - left)].into_iter().collect());
         assert!(!store.damage().log);
         assert_eq!(store.ops(&[range(OWN, 1, 3)], ALL).unwrap().len() as u64, left);

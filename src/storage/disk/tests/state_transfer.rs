@@ -27,12 +27,12 @@ impl Images {
         log.write(&store, origin(0, 7).dot(1), &OLD.map(|(key, value)| (key, Some(value))));
         let images = Self { directory, log, taken: tempfile::tempdir().unwrap() };
         images.take("begun before");
-        let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
+        let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
         images.take("begun");
         let keys = ["k", "yours"].map(|key| (key.into(), theirs(key)));
         builder.put(keys[..1].to_vec(), Some("k")).unwrap();
         builder.put(keys[1..].to_vec(), None).unwrap();
-        builder.catch_up().unwrap();
+        builder.replay_log().unwrap();
         images.take("built");
         let old = store.snapshot().unwrap();
         store.install(builder).unwrap();
@@ -103,7 +103,7 @@ fn check(images: &Images, path: &Path, expected: &[(&str, &str)]) {
     assert_eq!(recovered.checkpoint, log.checkpoint);
     assert_eq!(values(&store.siblings("k").unwrap()), ["later"]);
     // Another state transfer works.
-    let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
     builder.put(["k", "yours"].map(|key| (key.into(), theirs(key))).to_vec(), None).unwrap();
     store.install(builder).unwrap();
     assert_eq!(held(&store).last().unwrap().1, "2");
@@ -169,10 +169,10 @@ fn old_keys_go_with_the_last_who_reads_them() {
     let (store, _) = directory.open();
     Log::default().write(&store, origin(0, 7).dot(1), &OLD.map(|(key, value)| (key, Some(value))));
     let old = store.snapshot().unwrap();
-    let given_up = store.begin_state(peer(), MergeBase::State).unwrap();
+    let given_up = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
     assert_eq!(generations(&path(&directory)), ["keys", "keys.1"]);
     drop(given_up);
-    let mut builder = store.begin_state(peer(), MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
     builder.put(vec![], None).unwrap();
     store.install(builder).unwrap();
     store.generations.removals.wait();

@@ -23,7 +23,7 @@ async fn peer(api: &Api, id: u32) -> Value {
 async fn asked_by(api: &Api, from: u32) -> Answer {
     let question = ReportRequest { cluster: "causeway".to_owned(), to: None, about: None, from: Some(from) };
     let request = api.request(Method::POST, REPORT_CALL).header("content-type", message::CONTENT_TYPE);
-    let response = request.body(report::encode_question(&question)).send().await.unwrap();
+    let response = request.body(report::encode_request(&question)).send().await.unwrap();
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Answer { status, headers, body: String::from_utf8_lossy(&response.bytes().await.unwrap()).into_owned() }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use causeway::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
-use causeway::format::state::{self, StateHead};
+use causeway::format::state_transfer::{self, StateHead};
 use causeway::format::{message, op, siblings};
 use causeway::replica::{Entry, Op, Protocol, Push, Rejection, Sibling, Siblings, Statement};
 use causeway::replication::{CALL, TRANSFER_CALL};
@@ -116,7 +116,7 @@ fn a_chunk(push: &Push, after: Option<&str>, keys: &[&str], is_last: bool) -> Ve
     let siblings = siblings::encode(&Siblings::new(vec![sibling]));
     let keys: Vec<_> = keys.iter().map(|key| ((*key).to_owned(), siblings.clone())).collect();
     let head = after.is_none().then_some(&head);
-    state::encode_chunk(push, 7, after, head, &keys, is_last)
+    state_transfer::encode_chunk(push, 7, after, head, &keys, is_last)
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 use causeway_checker::history::Volume as VolumeOf;
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::format::state::TransferChunk;
+use causeway_protocol::format::state_transfer::TransferChunk;
 use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
 
 use crate::Micros;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Origin};
-use causeway_protocol::format::state::{ChunkAnswer, ChunkOutcome};
-use causeway_protocol::format::{message, state};
+use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
+use causeway_protocol::format::{message, state_transfer};
 use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
 
 use super::state_transfer::PendingPush;
@@ -111,7 +111,7 @@ impl World {
             Some(PendingPush::Installed(packet)) => {
                 match outcome {
                     Ok(answer) => {
-                        self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::All });
+                        self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::All });
                     }
                     Err(rejection) => self.refuse(machine, &packet, &rejection),
                 }
@@ -160,7 +160,7 @@ impl World {
         }
         let input = match (answer.as_deref().and_then(<[u8]>::split_first), &packet.kind) {
             (Some((1, bytes)), Kind::Chunk(_, behind)) => {
-                let answer = state::decode_answer(bytes).expect("as it was encoded");
+                let answer = state_transfer::decode_answer(bytes).expect("as it was encoded");
                 self.chunk_answered(packet, answer, behind)
             }
             (Some((1, bytes)), Kind::Push) => {

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
-use causeway_protocol::format::state::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
     Input, InstalledState, Key, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder,
 };
@@ -95,7 +95,7 @@ impl World {
         let after = outgoing.after.clone();
         let (keys, is_last) = outgoing.snapshot.chunk(after.as_deref(), self.settings.chunk_keys);
         let head = after.is_none().then_some(&outgoing.head);
-        let bytes = state::encode_chunk(&push, outgoing.transfer, after.as_deref(), head, &keys, is_last);
+        let bytes = state_transfer::encode_chunk(&push, outgoing.transfer, after.as_deref(), head, &keys, is_last);
         let kind = Kind::Chunk(outgoing.transfer, after);
         self.record.say(now, || {
             let lacks = short_ranges(&ops);
@@ -116,7 +116,7 @@ impl World {
 
     pub(super) fn chunk_arrives(&mut self, machine: usize, packet: Packet) {
         self.fire_trigger(TransferPoint::Arrived, packet.sender.0, machine);
-        let chunk = Rc::new(state::decode_chunk(&packet.bytes).expect("as it was encoded"));
+        let chunk = Rc::new(state_transfer::decode_chunk(&packet.bytes).expect("as it was encoded"));
         let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
         let request = process.name_request();
         let push = chunk.push.clone();
@@ -148,21 +148,21 @@ impl World {
 
     /// Merges a chunk, if it is the next one of its state transfer.
     pub(super) fn chunk_written(&mut self, machine: usize, packet: Packet, chunk: &TransferChunk, answer: PushAnswer) {
-        if let Some(taken) = self.begin_transfer(machine, &packet, chunk) {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken });
+        if let Some(outcome) = self.begin_transfer(machine, &packet, chunk) {
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome });
             return;
         }
         let now = self.now;
         let process = self.machines[machine].process.as_mut().expect("it runs");
         let Some(incoming) = process.incoming.as_mut() else {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(None) });
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::UpTo(None) });
             return;
         };
         incoming.heard = now;
         if chunk.after != incoming.through {
             self.record.coverage.count("chunk came again");
-            let taken = ChunkOutcome::UpTo(incoming.through.clone());
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken });
+            let outcome = ChunkOutcome::UpTo(incoming.through.clone());
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome });
             return;
         }
         let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| incoming.through.clone());
@@ -171,7 +171,7 @@ impl World {
         self.count_both_ways(machine);
         self.fire_trigger(TransferPoint::Merged, packet.sender.0, machine);
         if !chunk.is_last {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, taken: ChunkOutcome::UpTo(through) });
+            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::UpTo(through) });
             return;
         }
         let Machine { process, volume, .. } = &mut self.machines[machine];
@@ -326,7 +326,7 @@ impl World {
     }
 
     pub(super) fn answer_chunk(&mut self, machine: usize, packet: &Packet, answer: ChunkAnswer) {
-        let bytes = [&[1], &*state::encode_answer(&answer)].concat();
+        let bytes = [&[1], &*state_transfer::encode_answer(&answer)].concat();
         self.answer(machine, packet, bytes);
     }
 
@@ -338,16 +338,16 @@ impl World {
     /// Converts an answer to a chunk to the sender's next input.
     pub(super) fn chunk_answered(&mut self, packet: &Packet, answer: ChunkAnswer, behind: &Option<Key>) -> Input {
         let (machine, link) = (packet.sender.0, packet.link);
-        let ChunkAnswer { answer, taken } = answer;
+        let ChunkAnswer { answer, outcome } = answer;
         let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
         let slot = &mut process.outgoing[link.0];
         let failed = Input::SendFailed { link, rejection: None };
         let Some(outgoing) = slot.as_mut() else { return failed };
         let was_lost = std::mem::take(&mut outgoing.was_lost);
-        match taken {
+        match outcome {
             ChunkOutcome::Busy { .. } => {
                 *slot = None;
-                return Input::ChunkAnswered { link, answer, taken: false };
+                return Input::ChunkAnswered { link, answer, accepted: false };
             }
             ChunkOutcome::All => *slot = None,
             ChunkOutcome::UpTo(key) => {
@@ -361,7 +361,7 @@ impl World {
                 }
             }
         }
-        Input::ChunkAnswered { link, answer, taken: true }
+        Input::ChunkAnswered { link, answer, accepted: true }
     }
 
     pub(super) fn chunk_lost(&mut self, packet: &Packet) {

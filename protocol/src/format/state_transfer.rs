@@ -46,7 +46,7 @@ pub struct StateHead {
 pub struct ChunkAnswer {
     /// The answer to the chunk's push.
     pub answer: PushAnswer,
-    pub taken: ChunkOutcome,
+    pub outcome: ChunkOutcome,
 }
 
 /// How far the receiver is after a chunk.
@@ -115,7 +115,7 @@ struct ChunkAnswerDto<'a> {
     #[b(0)]
     answer: PushAnswerDto<'a>,
     #[b(1)]
-    taken: ChunkOutcomeDto<'a>,
+    outcome: ChunkOutcomeDto<'a>,
 }
 
 #[derive(Encode, Decode)]
@@ -176,22 +176,22 @@ pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
 }
 
 pub fn encode_answer(answer: &ChunkAnswer) -> Vec<u8> {
-    let taken = match &answer.taken {
+    let outcome = match &answer.outcome {
         ChunkOutcome::Busy { with } => ChunkOutcomeDto::Busy(with.0),
         ChunkOutcome::UpTo(key) => ChunkOutcomeDto::UpTo(key.as_deref()),
         ChunkOutcome::All => ChunkOutcomeDto::All,
     };
-    dto::seal(VERSION, &ChunkAnswerDto { answer: message::write_answer(&answer.answer), taken })
+    dto::seal(VERSION, &ChunkAnswerDto { answer: message::write_answer(&answer.answer), outcome })
 }
 
 pub fn decode_answer(bytes: &[u8]) -> Result<ChunkAnswer, FormatError> {
-    let ChunkAnswerDto { answer, taken } = dto::open(ANSWER, VERSION, bytes)?;
-    let taken = match taken {
+    let ChunkAnswerDto { answer, outcome } = dto::open(ANSWER, VERSION, bytes)?;
+    let outcome = match outcome {
         ChunkOutcomeDto::Busy(with) => ChunkOutcome::Busy { with: NodeId(with) },
         ChunkOutcomeDto::UpTo(key) => ChunkOutcome::UpTo(key.map(Key::from)),
         ChunkOutcomeDto::All => ChunkOutcome::All,
     };
-    Ok(ChunkAnswer { answer: message::read_answer(ANSWER, answer)?, taken })
+    Ok(ChunkAnswer { answer: message::read_answer(ANSWER, answer)?, outcome })
 }
 
 /// Each key comes with its siblings as stored.
