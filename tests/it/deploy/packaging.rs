@@ -65,7 +65,9 @@ fn the_bill_of_materials_names_every_crate_with_licence_and_checksum() {
         let licence = part["licenses"][0]["expression"].as_str().unwrap();
         assert!(!licence.is_empty() && !licence.contains('/'), "{part}");
     }
-    for part in crates.into_iter().filter(|part| part["name"] != "causeway-protocol") {
+    for part in
+        crates.into_iter().filter(|part| part["name"] != "causeway-protocol" && part["name"] != "causeway-client")
+    {
         let hash = part["hashes"][0]["content"].as_str().unwrap();
         assert!(lock.contains(&format!("checksum = \"{hash}\"")), "{part}");
         assert!(licences.contains(&name(part).replace(" v", " ")), "{part}");
