@@ -118,11 +118,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
     setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
     setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
-    setting(
-        "max_waiting_ms",
-        Some("25"),
-        "If writes wait longer than this on average, fewer than CAUSEWAY_MAX_WAITING may wait",
-    ),
+    setting("max_waiting_ms", Some("250"), "While all writes wait longer than this for the disk, only 64 may wait"),
     setting("max_bodies_bytes", Some("100663296"), "Memory limit for the bodies of all requests in progress"),
     setting("max_answers_bytes", Some("67108864"), "Memory limit for large answers that clients have not read yet"),
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),

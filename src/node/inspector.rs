@@ -32,7 +32,7 @@ pub struct NodeStatus {
     pub waiting_requests: usize,
     /// Bytes of their keys and values.
     pub waiting_bytes: usize,
-    /// How many writes may wait at the disk's present speed.
+    /// How many writes may wait at the moment.
     pub may_wait: usize,
     /// Requests refused because too many were waiting.
     pub refused_requests: u64,
