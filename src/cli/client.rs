@@ -34,7 +34,11 @@ pub(super) struct NodeClient {
 impl NodeClient {
     pub(super) fn new(nodes: &NodeAddresses, own: NodeLookup) -> Result<Self, CommandError> {
         let (nodes, tls) = nodes.resolve(own)?;
-        let mut builder = Client::builder(&nodes).timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT).tls_config(tls);
+        let mut builder = Client::builder(&nodes)
+            .timeout(TIMEOUT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tls_config(tls)
+            .follow_redirects();
         if let Some(token) = token()? {
             builder = builder.token(token.trim());
         }

@@ -36,6 +36,7 @@ impl Client {
             connect_timeout: Duration::from_secs(1),
             wait: Duration::from_secs(2),
             tls: Tls::default(),
+            follows_redirects: false,
         }
     }
 
@@ -71,6 +72,7 @@ pub struct ClientBuilder {
     connect_timeout: Duration,
     wait: Duration,
     tls: Tls,
+    follows_redirects: bool,
 }
 
 impl ClientBuilder {
@@ -109,6 +111,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Follows HTTP redirects, which a proxy in front of a node may send (default: no).
+    #[must_use]
+    pub fn follow_redirects(mut self) -> Self {
+        self.follows_redirects = true;
+        self
+    }
+
     /// Trusts these certificates, in PEM, instead of those that the system trusts. Needs the feature `rustls`.
     #[cfg(feature = "rustls")]
     #[must_use]
@@ -127,7 +136,7 @@ impl ClientBuilder {
 
     /// Creates the client, or returns an error if a setting is invalid.
     pub fn build(self) -> Result<Client, Error> {
-        let Self { nodes, token, timeout, attempt_timeout, connect_timeout, wait, tls } = self;
+        let Self { nodes, token, timeout, attempt_timeout, connect_timeout, wait, tls, follows_redirects } = self;
         checked_timeout(timeout)?;
         if attempt_timeout.is_zero() || connect_timeout.is_zero() {
             return Err(Error::Unusable("timeouts must be more than nothing".to_owned()));
@@ -138,7 +147,7 @@ impl ClientBuilder {
         if cfg!(not(feature = "rustls")) && is_tls_spoken {
             return Err(Error::Unusable("https needs the feature `rustls`".to_owned()));
         }
-        let wire = Wire::new(connect_timeout, &tls, is_tls_spoken)?;
+        let wire = Wire::new(connect_timeout, &tls, is_tls_spoken, follows_redirects)?;
         let settings = Settings { nodes, token, timeout, attempt_timeout, wait, jitter };
         Ok(Client { settings: Arc::new(settings), wire })
     }

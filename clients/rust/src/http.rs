@@ -60,21 +60,29 @@ impl Tls {
 
 /// Sends requests to nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Wire(reqwest::Client);
+pub(crate) struct Wire {
+    http: reqwest::Client,
+    follows_redirects: bool,
+}
 
 impl Wire {
-    /// Ignores proxies of the environment, because the client chooses the node. Disables redirects and reqwest's
-    /// retries, because this crate must know what is sent.
-    pub(crate) fn new(connect_timeout: Duration, tls: &Tls, is_tls_spoken: bool) -> Result<Self, Error> {
+    /// Ignores proxies of the environment, because the client chooses the node. Disables reqwest's retries,
+    /// because this crate must know what is sent.
+    pub(crate) fn new(
+        connect_timeout: Duration,
+        tls: &Tls,
+        is_tls_spoken: bool,
+        follows_redirects: bool,
+    ) -> Result<Self, Error> {
         let builder = reqwest::Client::builder()
             .no_proxy()
-            .redirect(Policy::none())
+            .redirect(if follows_redirects { Policy::default() } else { Policy::none() })
             .retry(reqwest::retry::never())
             .connect_timeout(connect_timeout)
             .pool_idle_timeout(KEPT);
         tls.apply(builder, is_tls_spoken)?
             .build()
-            .map(Self)
+            .map(|http| Self { http, follows_redirects })
             .map_err(|error| Error::Unusable(format!("no HTTP client: {}", cause(&error))))
     }
 
@@ -98,9 +106,13 @@ impl Wire {
     async fn open(&self, request: Request) -> Result<Response, Failure> {
         let method = Method::from_bytes(request.method.as_bytes());
         let method = method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string() })?;
-        let is_taken = Arc::new(AtomicBool::new(request.body.is_empty()));
-        let body = Sending { body: request.body.into(), is_taken: is_taken.clone() };
-        let mut building = self.0.request(method, request.url).body(Body::wrap(body));
+        let is_taken = Arc::new(AtomicBool::new(request.body.is_empty() || self.follows_redirects));
+        let body = match self.follows_redirects {
+            // reqwest can repeat only a plain body, so the request counts as sent from the start.
+            true => Body::from(request.body),
+            false => Body::wrap(Sending { body: request.body.into(), is_taken: is_taken.clone() }),
+        };
+        let mut building = self.http.request(method, request.url).body(body);
         for (name, text) in request.headers {
             building = building.header(name, text);
         }

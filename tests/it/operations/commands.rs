@@ -10,6 +10,9 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use axum::Router;
+use axum::http::Uri;
+use axum::response::Redirect;
 use causeway::causality::Dot;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -77,6 +80,18 @@ async fn alone() -> (Process, u16, TempDir) {
     let [port] = free_ports();
     let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
     (node, port, directory)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_follow_the_redirects_of_a_proxy() {
+    let (_node, port, _directory) = alone().await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = listener.local_addr().unwrap().port();
+    let redirect =
+        move |uri: Uri, _body: String| async move { Redirect::permanent(&format!("http://127.0.0.1:{port}{uri}")) };
+    tokio::spawn(axum::serve(listener, Router::new().fallback(redirect)).into_future());
+    ask(proxy, &["set", "key=value"]).printed();
+    assert_eq!(ask(proxy, &["get", "key"]).printed().trim_end(), "value");
 }
 
 #[tokio::test(flavor = "multi_thread")]
