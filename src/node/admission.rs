@@ -113,6 +113,8 @@ impl Drop for Permit {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     const LIMIT: AdmissionLimit = AdmissionLimit { requests: 100, bytes: 1_000, wait: Duration::from_millis(20) };

@@ -130,7 +130,7 @@ async fn with_a_secret_only_a_proven_answer_is_one() {
     signed.splice(17..17, proof.into_bytes());
     let cases = [
         ("answer-not-authenticated", good(), "its answer is not signed"),
-        ("answer-not-authenticated", signed, "its answer is not the one that was signed"),
+        ("answer-not-authenticated", signed, "its answer does not match its signature"),
         ("not-authenticated", response("404 Not Found", "text/plain", b""), "upgrade it first"),
         ("not-authenticated", refused("no-secret"), "this node has a secret and it has none"),
         ("not-authenticated", refused("unknown-key"), "it does not know the secret"),

@@ -174,7 +174,7 @@ pub(crate) async fn guard(State(guard): State<PeerGuard>, mut request: Request, 
     signed(&from, response).await
 }
 
-/// The same body, but if it is not the one that was signed, it ends with an error and sets `is_altered`.
+/// The same body, but if it does not match its signature, it ends with an error and sets `is_altered`.
 fn checked(body: Body, from: &VerifiedHead, is_altered: Arc<AtomicBool>) -> Body {
     let chunks = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let state = (chunks, Some(from.body_check()), is_altered);

@@ -160,7 +160,7 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (Cl
     let (paths, active) = (vec![path.clone()], clients.clone());
     let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
     let watch = FileWatch::new(paths, tokens, invalid_gauge, read, move |tokens| {
-        log_tokens("the tokens of clients were read anew", tokens);
+        log_tokens("the tokens of clients were reloaded", tokens);
         active.replace(tokens.clone());
     });
     (clients, JoinSet::from_iter([watch.run()]))
@@ -208,7 +208,7 @@ impl FileWatch {
         let read = move || read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why));
         Self::new(paths, current, invalid_gauge, read, move |secrets| {
             let keyring = Keyring::new(secrets, &cluster);
-            log_keys("the cluster's secrets were read anew", &keyring);
+            log_keys("the cluster's secrets were reloaded", &keyring);
             keys.replace(keyring);
         })
     }
@@ -251,7 +251,7 @@ impl FileWatch {
         let (path, error) = (invalid.path.display(), &invalid.why);
         let message = invalid.to_string();
         if self.logged_error.as_ref() != Some(&message) {
-            tracing::error!(%path, %error, "the file with {} {error}: those of before stay in force", invalid.role);
+            tracing::error!(%path, %error, "the file with {} {error}: the node keeps the previous content", invalid.role);
             self.logged_error = Some(message);
         }
     }

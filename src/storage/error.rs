@@ -52,7 +52,7 @@ pub enum OpenError {
     #[error("{path} holds data already; a backup is restored into an empty directory")]
     NotEmpty { path: PathBuf },
     /// A backup is being restored there, or a restore was interrupted.
-    #[error("{path} holds a backup that is not restored as a whole; wait for `causeway restore`, or run it again")]
+    #[error("{path} holds an unfinished restore; wait for `causeway restore`, or run it again")]
     Restoring { path: PathBuf },
     /// Its files are damaged or don't match.
     #[error(

@@ -211,7 +211,7 @@ impl BackupReader {
     pub fn next_part(&mut self) -> Result<Option<BackupPart>, FormatError> {
         let rest = &self.buffer[self.start..];
         if self.place == ReadPhase::End && !rest.is_empty() {
-            return Err(FormatError::malformed(WHOLE, "there is more behind its end"));
+            return Err(FormatError::malformed(WHOLE, "it has trailing bytes"));
         }
         let Some((length, behind)) = rest.split_first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
         let length = u32::from_le_bytes(*length) as usize;

@@ -50,7 +50,7 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8])
     if decoder.position() == payload.len() {
         Ok(value)
     } else {
-        Err(FormatError::malformed(what, "there is more behind its end"))
+        Err(FormatError::malformed(what, "it has trailing bytes"))
     }
 }
 

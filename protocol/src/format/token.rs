@@ -81,7 +81,7 @@ fn read_context(payload: &[u8]) -> Result<CausalContext, &'static str> {
         }
         _ => return Err("its shape is not known"),
     };
-    if reader.0.is_empty() { Ok(context) } else { Err("there is more behind its end") }
+    if reader.0.is_empty() { Ok(context) } else { Err("it has trailing bytes") }
 }
 
 fn write_vector(bytes: &mut Vec<u8>, vector: &VersionVector) {

@@ -95,7 +95,7 @@ impl NodeCollector {
         gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", max_delivery_buffer_ops);
         gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", max_delivery_buffer_bytes);
         // `http` registers this metric for other limits. The registry demands the same help text in both places.
-        let help = "Requests refused because too much was going on at once, by what there was too much of.";
+        let help = "Requests refused because the node was overloaded, by limit.";
         scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
     }
 

@@ -132,13 +132,13 @@ impl Observer for TelemetryObserver {
         match (seen, own) {
             (true, true) => tracing::warn!(
                 twin = node.0,
-                "another living process has the id of this node, {node}: a copy of its data was started, or a second \
+                "another running process has the id of this node, {node}: a copy of its data was started, or a second \
                  node was given that id. The writes of both are kept. Stop one of them; to run it again, give it a new \
                  id and an empty data directory"
             ),
             (true, false) => tracing::warn!(
                 twin = node.0,
-                "two living processes have the id {node}: stop the duplicate. The writes of both are kept"
+                "two running processes have the id {node}: stop the duplicate. The writes of both are kept"
             ),
             (false, _) => tracing::info!(twin = node.0, "no two processes have the id {node} any more"),
         }

@@ -34,7 +34,7 @@ pub struct SignedCall {
 pub enum UnverifiedAnswer {
     #[error("is not signed")]
     Unsigned,
-    #[error("is not the one that was signed")]
+    #[error("does not match its signature")]
     WrongMac,
     #[error("contains no challenge")]
     NoChallenge,

@@ -24,15 +24,15 @@ pub struct RejectedRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
-    #[error("this node has a secret, and the request is signed with none")]
+    #[error("this node has a secret, and the request is not signed")]
     SecretMissing,
-    #[error("this node has no secret, and the request is signed with one")]
+    #[error("this node has no secret, and the request is signed")]
     NoSecret,
     #[error("the request is signed with an unknown secret, or for another cluster (key {0})")]
     UnknownKey(KeyId),
     #[error("the request signature is malformed")]
     Malformed,
-    #[error("the request is not the one that was signed")]
+    #[error("the request does not match its signature")]
     WrongMac,
     /// Signed for another process. The sender then asks for the challenge of this one.
     #[error("the request is signed for another process, or for this node before its restart")]

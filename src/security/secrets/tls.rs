@@ -84,7 +84,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
         active.replace(material.clone());
         expires.set(expiry(material));
         // Log this last: when the line appears, the new files are in force.
-        log_material("the files for TLS were read anew", material);
+        log_material("the files for TLS were reloaded", material);
     });
     (tls, JoinSet::from_iter([watch.run()]))
 }

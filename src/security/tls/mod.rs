@@ -153,7 +153,7 @@ impl TlsMaterial {
             && !is_validity_error(&error)
         {
             warnings.push(format!(
-                "this node's own certificate is not one that CAUSEWAY_TLS_CA_FILE makes a peer's: {error}. Nodes that have \
+                "this node's own certificate fails verification against CAUSEWAY_TLS_CA_FILE: {error}. Nodes that have \
                  the same authorities will refuse it"
             ));
         }

@@ -84,7 +84,10 @@ fn what_will_not_work_is_said() {
         assert!(expected.is_none_or(|expected| warnings[0].contains(expected)), "{now}: {warnings:?}");
     }
     let not_theirs = material(|_| {}, &authority().pem()).warnings(Y2020);
-    assert!(not_theirs.len() == 1 && not_theirs[0].contains("is not one that CAUSEWAY_TLS_CA_FILE"), "{not_theirs:?}");
+    assert!(
+        not_theirs.len() == 1 && not_theirs[0].contains("fails verification against CAUSEWAY_TLS_CA_FILE"),
+        "{not_theirs:?}"
+    );
     let for_servers = material(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth], "");
     assert_eq!(for_servers.warnings(Y2020).len(), 1);
     let for_both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

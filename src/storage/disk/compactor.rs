@@ -226,7 +226,7 @@ impl CompactorShared {
 
     /// Ends compaction: another try would meet the same damage, and leave unfinished tables on the disk.
     fn stop_compaction(&self, problem: &str) {
-        tracing::error!("a table is damaged ({problem}): no tables are merged any more");
+        tracing::error!("a table is damaged ({problem}): compaction has stopped");
         self.lock().is_stuck = true;
     }
 

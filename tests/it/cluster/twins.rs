@@ -11,8 +11,8 @@ use crate::support::api::Api;
 use crate::support::process::{Launch, Process};
 use crate::support::{PATIENCE, free_ports, until};
 
-const OWN: &str = "another living process has the id of this node, 0";
-const OTHERS: &str = "two living processes have the id 0";
+const OWN: &str = "another running process has the id of this node, 0";
+const OTHERS: &str = "two running processes have the id 0";
 const OVER: &str = "no two processes have the id 0 any more";
 
 fn copy(from: &Path, to: &Path) {

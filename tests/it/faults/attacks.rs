@@ -157,7 +157,7 @@ async fn nothing_gets_in_that_the_cluster_did_not_send_there_and_now() {
         assert!(world.node0.api.metric(&series).await.unwrap() >= 1.0, "{refusal}");
     }
     let log = world.node0.log();
-    assert_eq!(log.matches("sends: the request is not the one that was signed").count(), 2, "node 1 and 2: {log}");
+    assert_eq!(log.matches("sends: the request does not match its signature").count(), 2, "node 1 and 2: {log}");
     assert!(!log.contains(SECRET));
 
     // The node accepts the unchanged request once.
@@ -186,7 +186,7 @@ async fn no_answer_is_believed_that_the_peer_did_not_give() {
     let world = World::start().await;
     let lies = [
         (Does::Acknowledges, "its answer is not signed"),
-        (Does::AcknowledgesWithAnOldProof, "its answer is not the one that was signed"),
+        (Does::AcknowledgesWithAnOldProof, "its answer does not match its signature"),
     ];
     for (index, (lie, why)) in lies.into_iter().enumerate() {
         let key = format!("unseen{index}");
@@ -216,12 +216,12 @@ async fn a_node_with_a_secret_and_one_without_say_what_is_wrong() {
         (
             &with,
             "this node has a secret and it has none: give it the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing a request from a sender that claims to be node 1: this node has a secret, and the request is signed with none",
+            "refusing a request from a sender that claims to be node 1: this node has a secret, and the request is not signed",
         ),
         (
             &without,
             "it has a secret and this node sent none: give this node the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing a request from a sender that claims to be node 0: this node has no secret, and the request is signed with one",
+            "refusing a request from a sender that claims to be node 0: this node has no secret, and the request is signed",
         ),
     ];
     for (node, why, logged) in views {
@@ -316,7 +316,7 @@ async fn secrets_are_exchanged_under_writes_without_one_that_fails() {
     for (step, lines) in steps.into_iter().enumerate().skip(1) {
         for (node, path) in cluster.nodes.iter().zip(&paths) {
             fs::write(path, lines.join("\n")).unwrap();
-            let taken = async || (node.log().matches("secrets were read anew").count() == step).then_some(());
+            let taken = async || (node.log().matches("secrets were reloaded").count() == step).then_some(());
             until(taken, async || format!("step {step}: {}", node.log())).await;
             writers.go_on().await;
         }

@@ -111,7 +111,7 @@ fn what_is_wrong_is_said() {
     assert_eq!(of(&[first, one, end]), format!("{reads_otherwise}it should have 2 keys, and has 1"));
     assert_eq!(of(&[first, first, one, two, end]), format!("{reads_otherwise}it has a second head"));
     assert_eq!(of(&[one, two, end]), format!("{reads_otherwise}it does not begin with its head"));
-    assert_eq!(of(&[first, one, two, end, end]), format!("{reads_otherwise}there is more behind its end"));
+    assert_eq!(of(&[first, one, two, end, end]), format!("{reads_otherwise}it has trailing bytes"));
     assert_eq!(of(&[first, one, two]), format!("backup is cut short: {} bytes", first.len() + one.len() + two.len()));
     assert_eq!(of(&[]), "backup is cut short: 0 bytes");
     // The end, then the head, of another backup with as many keys.

@@ -88,7 +88,7 @@ fn a_context_has_one_token() {
     assert_eq!(payload(&[&[0, 2], &dot(1, 1), &dot(0, 1)]), "a version vector is not in order");
     assert_eq!(payload(&[&[0, 2], &dot(1, 1), &dot(1, 2)]), "a version vector is not in order");
     assert_eq!(payload(&[&[0, 1], &dot(1, 0)]), "a counter is out of range");
-    assert_eq!(payload(&[&[0, 1], &dot(1, 1), &[0]]), "there is more behind its end");
+    assert_eq!(payload(&[&[0, 1], &dot(1, 1), &[0]]), "it has trailing bytes");
     assert_eq!(payload(&[&[0, 0x80, 0]]), "a number is not in its shortest form");
     assert_eq!(payload(&[&[0], &[0xff; 10]]), "a number is too large");
     assert_eq!(payload(&[&[0], &[0xff, 0xff, 0x7f]]), "it names more dots than a token may");

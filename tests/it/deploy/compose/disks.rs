@@ -164,8 +164,8 @@ impl Disks {
         for (name, api) in [("node0", &node0), (TWIN, &twin.api), ("node1", &node1), ("node2", &node2)] {
             until_twins_are(api, &[0]).await;
             let line = match api.status().await["node"].as_u64() {
-                Some(0) => "another living process has the id of this node, 0",
-                _ => "two living processes have the id 0",
+                Some(0) => "another running process has the id of this node, 0",
+                _ => "two running processes have the id 0",
             };
             assert_eq!(log(name).matches(line).count(), 1, "{line}: {}", log(name));
         }

@@ -130,7 +130,7 @@ async fn with_another_secret(clone: &Clone) {
             let times = async || {
                 let output = Command::new("docker").args(["logs", node]).output().unwrap();
                 let log = [output.stdout, output.stderr].concat();
-                String::from_utf8_lossy(&log).matches("secrets were read anew").count()
+                String::from_utf8_lossy(&log).matches("secrets were reloaded").count()
             };
             let taken = async || (times().await == step + 1).then_some(());
             until(taken, async || format!("{node} did not take the secrets of step {}", step + 1)).await;

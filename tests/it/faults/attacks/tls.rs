@@ -157,7 +157,7 @@ async fn files_that_can_not_be_used_change_nothing_and_are_told() {
     assert_eq!((expires().await, bad().await), (67_090_118_400.0, 0.0), "the year 4096");
     let key = fs::read(&world.files.key).unwrap();
     fs::write(&world.files.key, world.authority.issue().key).unwrap();
-    let said = "has a key that does not match the certificate: those of before stay in force";
+    let said = "has a key that does not match the certificate: the node keeps the previous content";
     until(async || node.log().contains(said).then_some(()), async || node.log()).await;
     assert_eq!(bad().await, 1.0);
     let fresh = || Api::over_tls(world.port, &[world.authority.pem()]);
@@ -171,7 +171,7 @@ async fn files_that_can_not_be_used_change_nothing_and_are_told() {
     until(async || node.log().contains(said).then_some(()), async || node.log()).await;
     assert!(fresh().request(Method::GET, "/read?key=key").send().await.unwrap_err().is_connect());
     assert_eq!(expires().await, 1_577_836_800.0, "kept connections go on");
-    assert_eq!(node.log().matches("those of before stay in force").count(), 1);
+    assert_eq!(node.log().matches("the node keeps the previous content").count(), 1);
     assert!(!node.log().contains("PRIVATE"));
 }
 

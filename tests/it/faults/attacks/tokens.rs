@@ -254,7 +254,7 @@ async fn tokens_are_exchanged_under_writes_without_one_that_fails() {
     };
     let read_anew = async |times: usize| {
         let taken =
-            async || (world.node.log().matches("tokens of clients were read anew").count() == times).then_some(());
+            async || (world.node.log().matches("tokens of clients were reloaded").count() == times).then_some(());
         until(taken, async || world.node.log()).await;
     };
     goes_on().await;
@@ -301,7 +301,7 @@ async fn what_goes_on_with_a_token_ends_with_it() {
     let less = Issued { line: world.shop.line.replace("cart/,", ""), token: world.shop.token.clone() };
     assert_ne!(less.line, world.shop.line);
     write(&world.path, &[&less, &world.root]);
-    let taken = async || world.node.log().contains("tokens of clients were read anew").then_some(());
+    let taken = async || world.node.log().contains("tokens of clients were reloaded").then_some(());
     until(taken, async || world.node.log()).await;
     assert_eq!(set(&world.node.api, Some(&world.root.token), &json!({"cart/2": "secret"})).await.status, 200);
     let withdrawn = ("closed".to_owned(), r#"{"reason":"token-withdrawn"}"#.to_owned());

@@ -51,7 +51,7 @@ impl Locked {
 
     /// Writes root's token and `others` to the file, and waits until the node uses them.
     async fn exchange(&self, others: &[&Issued]) {
-        let times = || self.node.log().matches("tokens of clients were read anew").count();
+        let times = || self.node.log().matches("tokens of clients were reloaded").count();
         let before = times();
         write(&self.path, &[&[&self.root], others].concat());
         until(async || (times() > before).then_some(()), async || self.node.log()).await;

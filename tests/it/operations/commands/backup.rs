@@ -259,7 +259,7 @@ async fn what_is_not_a_whole_backup_is_refused_and_nothing_is_written() {
         (flipped(10), "part of a backup does not match its checksum"),
         (of(&swapped), "its parts are not in order"),
         (of(&lost), "it should have 5013 keys, and has"),
-        ([&whole[..], b"x"].concat(), "there is more behind its end"),
+        ([&whole[..], b"x"].concat(), "it has trailing bytes"),
         (b"not a backup, but a text that is long enough".to_vec(), "it does not begin with its head"),
         (newer, "part of a backup has version 9, the newest known here is 1"),
     ];
@@ -290,7 +290,7 @@ async fn is_refused(directory: &TempDir, data: &Path) {
     let mut node = launch.with("CAUSEWAY_DATA_DIR", text(data)).start();
     let status = node.until_ready_or_ended().await;
     assert_eq!(status.and_then(|status| status.code()), Some(1));
-    assert!(node.log().contains("is not restored as a whole"), "{}", node.log());
+    assert!(node.log().contains("holds an unfinished restore"), "{}", node.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
