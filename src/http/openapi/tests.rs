@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::http::common::problem::Kind;
-use crate::http::common::routes::PATHS;
+use crate::http::common::routes::{PATHS, RequiredScope, needs};
 
 fn document() -> Value {
     let document = Document::new(&HttpOptions::default(), 3);
@@ -37,6 +37,14 @@ fn every_route_is_in_the_document_and_nothing_else() {
     let document = document();
     let documented: BTreeSet<&str> = document["paths"].as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(documented, BTreeSet::from_iter(PATHS.iter().copied()));
+}
+
+/// A route without a rule would accept any valid token.
+#[test]
+fn every_route_names_the_scope_that_it_needs() {
+    for path in PATHS {
+        assert!(!matches!(needs(&axum::http::Method::GET, path), RequiredScope::Token), "{path}");
+    }
 }
 
 #[test]
