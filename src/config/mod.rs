@@ -2,8 +2,7 @@
 //!
 //! [`load`] returns one [`Config`]. `main` splits it into small option structs for the parts of the node.
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
-//! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error. This module must not
-//! import the parts that it configures.
+//! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
 
 mod hosts;
 mod layers;
@@ -135,7 +134,7 @@ pub struct AdmissionBounds {
     pub requests: usize,
     /// How many bytes of keys and values the waiting requests may have together.
     pub bytes: usize,
-    /// If writes wait longer than this on average, in milliseconds, the node lets fewer requests wait.
+    /// While all writes wait longer than this many milliseconds, the node lets fewer of them wait.
     pub ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The committer thread: makes all changes of the store, one at a time, so that the owner never waits for the disk.
+//! The committer thread: makes all changes of the store, one at a time, so that the owner never waits for a sync.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

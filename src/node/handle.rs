@@ -161,12 +161,12 @@ impl NodeHandle {
         self.shared.storage.ops(ranges, limit)
     }
 
-    /// All ops behind a position of the log, in order and without a gap. May touch the disk.
+    /// All ops after a position of the log, in order and without a gap. May touch the disk.
     pub fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         self.shared.storage.ops_after(position, limit)
     }
 
-    /// The position behind which the log can be read without a gap.
+    /// The position after which the log can be read without a gap.
     pub fn log_start(&self) -> u64 {
         self.shared.storage.log_start()
     }

@@ -38,7 +38,7 @@ struct RecentCommits {
 }
 
 struct CommitTime {
-    /// The commit has the positions behind this one, up to and including `through`.
+    /// The commit has the positions after this one, up to and including `through`.
     after: u64,
     through: u64,
     at: WallMs,

@@ -1,5 +1,5 @@
 //! The owner thread: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
-//! to read key states. All changes of the store it leaves to the committer, one at a time.
+//! to read key states. The committer makes all changes to the store, one at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -252,8 +252,7 @@ impl Owner {
     }
 
     fn feed(&mut self, input: Input) {
-        // The view need not be published after a write, nor after a tick, unless the tick ended the report of a
-        // duplicate node id.
+        // Writes and ticks change the view only if they change the list of duplicate node ids.
         let publish = !matches!(input, Input::Write { .. } | Input::Tick);
         let effects = self.replica.handle(self.now(), input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));

@@ -42,7 +42,7 @@ impl NodeHandle {
         self.shared.view.has_changed().is_err()
     }
 
-    /// Waits until an op behind this position of the log is visible; `None` if the node has ended.
+    /// Waits until an op after this position of the log is visible; `None` if the node has ended.
     pub async fn advanced(&self, position: u64) -> Option<Arc<View>> {
         let mut view = self.shared.view.clone();
         let advanced = view.wait_for(|view| view.position > position).await;

@@ -193,7 +193,7 @@ impl Sender {
             tracing::info!(
                 %peer,
                 keys = all_keys,
-                "node{peer} lacks ops that the log does not have any more: sending it this node's whole state, about {all_keys} keys"
+                "node{peer} needs a state transfer: sending it this node's whole state, about {all_keys} keys"
             );
         }
         if *outcome == ChunkOutcome::All {

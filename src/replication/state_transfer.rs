@@ -24,8 +24,8 @@ use crate::storage::{BatchLimit, LogHold, Snapshot, StorageError};
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 
 /// A transfer without progress for this long is given up. The last chunk may take almost as long, because the peer
-/// installs the state first. It keeps ops in the log, which would grow without end for a peer that answers but takes
-/// nothing.
+/// installs the state first. An open transfer keeps ops in the log. Without this limit, a peer that answers but
+/// accepts no chunk would make the log grow for ever.
 const MAX_STUCK: Duration = Duration::from_secs(120);
 
 /// How long the newest commit may take to be published.
@@ -42,7 +42,7 @@ pub(super) struct TransferSender {
     id: u64,
     snapshot: Arc<dyn Snapshot>,
     head: Arc<StateHead>,
-    /// The next chunk begins behind this key.
+    /// The next chunk begins after this key.
     after: Option<Key>,
     progress: TransferProgress,
     began: Instant,

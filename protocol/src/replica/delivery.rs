@@ -1,7 +1,9 @@
 //! The delivery buffer: ops that arrived before an op that they depend on.
 //!
-//! The buffer is bounded and volatile. Its ops were not acknowledged, so they may be lost at any time, and none is ever
-//! evicted. Each op waits for one missing dot at a time. When that is staged, the replica examines the op again.
+//! The buffer is bounded and volatile. Its ops were not acknowledged, so losing them is safe.
+//! A full buffer refuses new ops and keeps the old ones.
+//!
+//! Each op waits for one missing dot at a time. When that is staged, the replica examines the op again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

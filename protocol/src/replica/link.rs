@@ -28,11 +28,10 @@ pub(super) const NEVER: MonoMs = MonoMs(u64::MAX);
 /// delivery buffer is volatile.
 const RESEND_AFTER_MS: u64 = 1_000;
 
-/// If a push fails after this long, the peer counts as away.
+/// A single failed push marks the peer as away if it took at least this long.
 const SILENT_MS: u64 = 1_500;
 
-/// Before it forwards, each node waits this much longer than the node with the next lower id, so that they do not all
-/// forward at once.
+/// Nodes with higher ids wait longer before they forward, in steps of this size, so that few forward at once.
 const FORWARD_STAGGER_MS: u64 = 100;
 const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 
@@ -136,7 +135,8 @@ impl Link {
         }
     }
 
-    /// Replaces the peer's statement with a newer one. Implied ops that the same boot reported earlier stay valid.
+    /// Replaces the peer's statement with a newer one. `implied` lists ops that the peer has although its vector omits
+    /// them, because a later incarnation includes them. Earlier lists of the same boot stay valid.
     fn replace_progress(&mut self, statement: Statement, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
@@ -144,7 +144,7 @@ impl Link {
             answered |= old.answered();
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
-            // By now, this node may know why these are implied.
+            // Drop the dots that the vector covers through the known ancestry.
             implied.retain(|dot| !ancestry.covers(&statement.vector, *dot));
         }
         let boot = statement.boot;

@@ -9,9 +9,9 @@
 //! The replica *stages* a client's write at once. It stages a peer's op as soon as its dependencies are staged. Staging
 //! gives the op the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op
 //! to storage. One commit makes everything appended so far durable, together with a [`Checkpoint`]. On
-//! [`Input::Persisted`] the replica *applies* the op: it becomes visible, and is acknowledged and sent. So there are
+//! [`Input::Persisted`] the replica *applies* the op: it acknowledges the op, and sends it to peers. So there are
 //! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
-//! Clients and peers see only `applied`, so they never see an op that is not durable. (See [`staging`].)
+//! Views and statements show only `applied`, so they never include an op that is not durable. (See [`staging`].)
 //!
 //! A *key state* is the set of a key's [`Siblings`]. The store holds the key states. The replica reads them through
 //! [`KeyStates`] and keeps only those that are staged but not yet persisted.

@@ -34,7 +34,7 @@ pub(crate) enum RequiredScope {
     ForAll(Scope),
 }
 
-/// Returns what a call needs if the node requires tokens. A call that is not listed here needs one.
+/// Returns what a call needs if the node requires tokens. For an unknown path, any valid token is enough.
 pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
     let is_seen = matches!(*method, Method::GET | Method::HEAD);
     match route(path).map(|route| PATHS[route]) {

@@ -62,7 +62,7 @@ enum ReplacesName {
         (
             "replaces" = inline(Option<ReplacesName>), Query,
             description = "`held`: all that this node holds for these keys; the default without `Causal-Context`. \
-                `seen`: only what the client has seen; the default with one, refused without",
+                `seen`: only what the client has seen; needs `Causal-Context`, and is then the default",
         ),
         IdempotencyKey,
         Acks,
@@ -103,14 +103,14 @@ pub(super) async fn set(State(state): SharedDataState, request: Request) -> Resu
     let access = KeyAccess::of(request.extensions());
 
     // If the node would refuse the write, the client need not send a large body. The permit is dropped at once, so a
-    // body that never arrives keeps nobody out.
+    // body that never arrives does not block other writes.
     if let Some(bytes) = body::large_length(request.headers(), &state.options.limits) {
         state.node.reserve(bytes).map_err(|error| Problem::from(error).closing())?;
     }
     let text = body::json(&state.bodies, request).await?;
     let entries = json::values(&text.as_str()?, &state.options.limits)?;
     entries.iter().try_for_each(|(key, _)| access.to_key(key))?;
-    // The entries stay in memory while the write waits for a context or for the disk, so they count until it is done.
+    // The entries count against the memory limit for bodies until the write ends.
     let held = text.made_into(entries.len())?;
 
     session.reached(&state.node).await?;

@@ -32,7 +32,7 @@ impl Peer {
         self.storage.snapshot().unwrap().vector().clone()
     }
 
-    /// The chunk of `keys` keys behind the key `after`.
+    /// The chunk of `keys` keys after the key `after`.
     fn chunk(&self, after: Option<&str>, keys: usize) -> TransferChunk {
         let limit = BatchLimit { ops: keys, bytes: 1 << 20 };
         let KeyChunk { keys, is_last } = self.storage.snapshot().unwrap().chunk(after, limit).unwrap();

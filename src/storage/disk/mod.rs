@@ -85,7 +85,7 @@ pub struct DiskOptions {
 }
 
 impl DiskOptions {
-    /// The defaults, with so much memory for all caches together.
+    /// The defaults, with `bytes` of memory for all caches together.
     pub fn with_caches(bytes: u64) -> Self {
         let eighth = bytes / 8;
         Self {
@@ -98,7 +98,7 @@ impl DiskOptions {
         }
     }
 
-    /// Sets the file size for a log that is trimmed to about so many bytes.
+    /// Sets the file size for a log that is trimmed to about `bytes`.
     pub fn with_log_limit(self, bytes: u64) -> Self {
         Self { segment_bytes: (bytes / 16).clamp(1 << 20, 64 << 20), ..self }
     }

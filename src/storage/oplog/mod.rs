@@ -244,7 +244,7 @@ impl Appender {
         self.end
     }
 
-    /// Makes ops durable that follow the last one, with the clock reading and totals of the checkpoint. `base` returns
+    /// Appends ops to the log and syncs them, with the clock reading and totals of the checkpoint. `base` returns
     /// the state before them, for a new segment. After an error, nothing may be appended: what is on disk is unknown
     /// until the log is opened again.
     pub(super) fn append(
