@@ -7,6 +7,7 @@ import threading
 from itertools import islice
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
 
 from causeway_client import AsyncClient, BadRequest, Client, Entry, Event, Unreachable
@@ -162,6 +163,8 @@ def test_a_node_that_is_caught_up_by_a_whole_state_resets_its_watches(tmp_path: 
             session = writer.session()
             for number in range(40):
                 session.set({f"k/{number}": value})
+            # Node 2's log is also short while the writes have not arrived there.
+            until(lambda: httpx.get(f"{cluster.urls[2]}/read?key=k/39", trust_env=False).is_success or None)
             # Once they are trimmed, no log has all of it.
             until(lambda: all(node.log_bytes() <= 5 << 20 for node in cluster.nodes[1:]) or None)
         # What was on its way when it was cut off still comes.
