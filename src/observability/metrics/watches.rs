@@ -1,4 +1,4 @@
-//! Logs when a limit is reached and when that is over, instead of each refused request.
+//! Logs once when a limit is reached and once on recovery, not for each refused request.
 
 use std::time::Duration;
 
