@@ -1,8 +1,9 @@
 //! The disk reserve: free space that writes must leave. A write that would use it is refused before anything is staged,
 //! because a commit that finds no space makes the node read-only.
 //!
-//! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each other.
-//! Bytes that were admitted since then, or had not reached the disk at that time, are subtracted from its answer.
+//! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each
+//! other. Bytes that were admitted since then, or had not reached the disk at that time, are subtracted from its
+//! answer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;

@@ -89,8 +89,8 @@ impl NodeHandle {
         &self.shared.members
     }
 
-    /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`] calls
-    /// this itself; call it earlier and drop the permit to refuse a write before its body is read.
+    /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`]
+    /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
         if self.is_draining() {
             return Err(Draining.into());

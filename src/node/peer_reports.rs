@@ -98,8 +98,8 @@ impl PeerSlot {
 }
 
 impl Inspector {
-    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was lost
-    /// or came back.
+    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was
+    /// lost or came back.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
         let mut own = lock(&self.node.shared.peers.own);

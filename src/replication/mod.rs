@@ -2,10 +2,10 @@
 //!
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
 //! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer, and
-//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report. If the cluster has a secret, calls are signed
-//! ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that signatures
-//! need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at a time, and
-//! reports how each went. docs/internals/protocol.md describes the messages.
+//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report. If the cluster has a secret, calls are
+//! signed ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
+//! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at
+//! a time, and reports how each went. docs/internals/protocol.md describes the messages.
 //!
 //! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
 //! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.
@@ -95,8 +95,8 @@ impl Default for SenderOptions {
 }
 
 /// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
-/// `report_requests` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender ends
-/// when its node does; dropping the set ends all at once.
+/// `report_requests` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender
+/// ends when its node does; dropping the set ends all at once.
 pub fn spawn(
     urls: Vec<String>,
     orders: Vec<mpsc::Receiver<SendOrder>>,

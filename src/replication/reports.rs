@@ -1,5 +1,5 @@
-//! Node reports between peers: asks peers for theirs, and answers their requests. Report requests have connections of their
-//! own, so that they never delay a push.
+//! Node reports between peers: asks peers for theirs, and answers their requests. Report requests have connections of
+//! their own, so that they never delay a push.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! The idempotency cache. If a client repeats a write with the same idempotency key, the replica answers with the op of
 //! the first request and writes nothing.
 //!
-//! The cache holds the ops of this node's log that arrived in the last [`IDEMPOTENCY_TTL_MS`], at most [`MAX_KEYS`]; the oldest
-//! go first. An op travels with its key, so every node that has the op recognizes a repeated request. If two nodes
-//! accept the same key before they have each other's op, there are two ops. On each node, the one that arrived first
-//! counts.
+//! The cache holds the ops of this node's log that arrived in the last [`IDEMPOTENCY_TTL_MS`], at most [`MAX_KEYS`];
+//! the oldest go first. An op travels with its key, so every node that has the op recognizes a repeated request. If two
+//! nodes accept the same key before they have each other's op, there are two ops. On each node, the one that arrived
+//! first counts.
 //!
 //! A repeated request is answered when the op is durable. If the op's commit fails, its outcome is unknown, too. The
 //! cache must not affect how ops are ordered or delivered: a peer's op is accepted whatever its key.

@@ -21,8 +21,7 @@
 //! An op depends on everything that its node had when it accepted the write. To stay small, the op lists only the
 //! dependencies that are new since the previous op of its origin. Until that previous op and the listed ones are
 //! staged, the op waits in a bounded, volatile buffer ([`delivery`]). If the buffer is full, the replica refuses only
-//! ops that would have to wait, and its answer names the missing dependencies. The sender has them, because it has the
-//! op, and sends them first.
+//! ops that would have to wait, and its answer names the missing dependencies. The sender then pushes these first.
 //!
 //! # Push only
 //!
@@ -38,10 +37,10 @@
 //! This node offers its own ops at once, with at most one push in flight to each peer. It forwards another node's ops
 //! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
 //!
-//! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. Peers that
-//! make progress or lack nothing are asked in turn: at most `digests_per_interval` of them in each interval. So the
-//! traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its own: the
-//! next statement shows what is missing.
+//! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
+//! cluster, only peers that are stuck get one so often. The others take turns, `digests_per_interval` in each interval.
+//! So the traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its
+//! own: the next statement shows what is missing.
 //!
 //! # State transfer
 //!
@@ -62,14 +61,14 @@
 //! # Incarnations
 //!
 //! A node numbers its ops with a counter. An old copy of its disk would use the same numbers again. So the first write
-//! after each start opens a new *incarnation*: a counter with a random name, which starts at 1.
+//! after each start opens a new *incarnation*: the node chooses a random number, and counts from 1 again.
 //!
 //! A node also opens an incarnation after it has received ops with its own node id that it did not have. This happens
 //! if it was restored from an older copy, or if another process uses a copy of its volume.
 //!
 //! The first op of an incarnation names the node's earlier incarnations as its parents; see [`Ancestry`]. Every node
-//! remembers incarnations for ever, so each node limits how many it opens. The limit applies only to its own writes. If
-//! two live processes have the same node id, both are told ([`duplicate_ids`]).
+//! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
+//! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
 mod delivery;
 mod duplicate_ids;

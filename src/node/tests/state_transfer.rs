@@ -161,8 +161,8 @@ async fn what_is_written_while_a_state_is_installed_waits_and_is_kept() {
         let (node, chunk) = (node.clone(), peer.chunk(Some("a"), 5));
         async move { give(&node, chunk).await }
     });
-    // The whole state was received, and its installation waits for the commit. A new write waits for the installation, or just
-    // precedes it.
+    // The whole state was received, and its installation waits for the commit. A new write waits for the installation,
+    // or just precedes it.
     wait_until(|| node.inspector().status().incoming.is_some_and(|progress| progress.keys == 2)).await;
     let other = Peer::of(2, 8, &[("c", "3")]).await;
     let after = writing("after");

@@ -4,8 +4,8 @@
 //! The op alone does not identify the log: other nodes may have it at the same position, after other ops. The log's id
 //! alone does not identify its content: a restored copy has the id of the original.
 //!
-//! Where a log continues after an installed state, or after all its ops were dropped, there is no op to name. The cursor
-//! of such a position is valid only until the node stops, because no copy can be restored while it runs.
+//! Where a log continues after an installed state, or after all its ops were dropped, there is no op to name. The
+//! cursor of such a position is valid only until the node stops, because no copy can be restored while it runs.
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
