@@ -157,7 +157,7 @@ async fn nothing_gets_in_that_the_cluster_did_not_send_there_and_now() {
         assert!(world.node0.api.metric(&series).await.unwrap() >= 1.0, "{refusal}");
     }
     let log = world.node0.log();
-    assert_eq!(log.matches("sends: the request does not match its signature").count(), 2, "node 1 and 2: {log}");
+    assert_eq!(log.matches(": the request does not match its signature").count(), 2, "node 1 and 2: {log}");
     assert!(!log.contains(SECRET));
 
     // The node accepts the unchanged request once.

@@ -193,7 +193,7 @@ async fn a_context_file_makes_a_session_across_nodes() {
     ask(ports[0], &["set", "key", "unheard", "--context-file", file]).printed();
     let token = std::fs::read_to_string(file).unwrap();
     let message = ask(ports[1], &["get", "key", "--context", token.trim(), "--wait", "0.1"]).failed(3);
-    assert!(message.contains("answered 503") && message.contains("without the context"), "{message}");
+    assert!(message.contains("answered 503") && message.contains("omit the context"), "{message}");
     assert!(message.contains("of origin 0.") && message.contains("can still come"), "{message}");
     assert!(message.contains("--wait"), "{message}");
     // A truncated file, as a full disk leaves it.
