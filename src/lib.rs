@@ -10,6 +10,7 @@ pub mod node;
 pub mod observability;
 pub mod replication;
 pub mod security;
+pub mod signals;
 pub mod storage;
 pub mod text;
 

@@ -22,12 +22,12 @@ use causeway::replica::{ReplicaOptions, Seed};
 use causeway::replication::{self, EndpointOptions, SenderOptions};
 use causeway::security::secrets;
 use causeway::security::tls::ActiveTls;
+use causeway::signals::Signals;
 use causeway::storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
@@ -443,35 +443,4 @@ async fn stop_node(running: RunningNode, servers: Vec<ListenerTask>, stop: watch
         warn!("the last commit was not finished within {NODE_GRACE:?}; what was acknowledged is on disk");
     }
     cut == 0 && node_stopped
-}
-
-/// The signals that stop a node, and others that would end the process if nobody handled them.
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    hang_up: Signal,
-    _ignored: [Signal; 2],
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hang_up: signal(SignalKind::hangup())?,
-            _ignored: [signal(SignalKind::user_defined1())?, signal(SignalKind::user_defined2())?],
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return "SIGTERM",
-                _ = self.interrupt.recv() => return "SIGINT",
-                _ = self.hang_up.recv() => {
-                    info!("SIGHUP: files with secrets, tokens and certificates are read again whenever they have changed");
-                }
-            }
-        }
-    }
 }

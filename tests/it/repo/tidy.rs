@@ -18,6 +18,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("console", &[]),
     ("listen", &["security"]),
     ("security", &["text"]),
+    ("signals", &[]),
     ("text", &[]),
     ("config", &["causality", "security", "text", "observability"]),
     ("cli", &["backup", "security"]),
