@@ -18,7 +18,7 @@ use tokio::time::{timeout, timeout_at};
 use crate::error::Error;
 use crate::logic::steps::{Answer, Failure, MAX_ANSWER_BYTES, Outcome, Request};
 
-/// How long an idle connection is kept. Nodes close idle ones after 30 seconds.
+/// How long an idle connection is kept. This is less than the default of any release of the node.
 const KEPT: Duration = Duration::from_secs(20);
 
 /// The trusted certificates: by default those that the system trusts.

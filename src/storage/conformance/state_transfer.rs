@@ -88,7 +88,7 @@ impl Node {
         keys.map(|(key, siblings)| (key.clone(), siblings.clone())).collect()
     }
 
-    /// Installs the state that the store has installed.
+    /// Continues from the state that the store has installed.
     fn install(&mut self, installed: &InstalledState, store: &impl Storage) {
         self.checkpoint = installed.checkpoint.clone();
         self.ancestry = installed.ancestry.clone();
