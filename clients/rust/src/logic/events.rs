@@ -25,7 +25,8 @@ pub(crate) struct EventParser {
 
 impl EventParser {
     pub(crate) fn feed(&mut self, piece: &[u8]) {
-        self.buffer.extend_from_slice(piece);
+        // A proxy may end lines with CRLF. JSON escapes a carriage return, so no data is lost.
+        self.buffer.extend(piece.iter().filter(|byte| **byte != b'\r'));
     }
 
     /// Returns the next whole event, if there is one. Skips comments.

@@ -25,6 +25,7 @@ fn events_come_whole_wherever_they_are_cut() {
         data: data.to_owned(),
     };
     let wanted = [raw("start", Some("1"), "{\"a\": \"\u{2028}ä\"}"), raw("message", None, "b\nc")];
+    assert_eq!(events(&[STREAM.replace('\n', "\r\n").as_bytes()]), wanted, "with CRLF");
     let bytes = STREAM.as_bytes();
     for cut in 0..=bytes.len() {
         assert_eq!(events(&[&bytes[..cut], &bytes[cut..]]), wanted, "cut at {cut}");
