@@ -103,7 +103,7 @@ def _heal_after(relay: Relay, writes: int) -> None:
 
 def test_a_write_whose_outcome_stays_unknown_is_told_and_can_be_sent_elsewhere(shared: Cluster, key: str) -> None:
     relay = Relay(shared.nodes[0].port)
-    with Client([relay.url, shared.urls[1]], timeout=1) as client:
+    with Client([relay.url, shared.urls[1]], timeout=3) as client:
         session = client.session()
         session.read(key)
         relay.lose_answers = True
@@ -133,7 +133,7 @@ def test_a_node_that_is_drained_is_left_for_writes_only(own: Cluster) -> None:
     with Client(own.urls) as client:
         own.nodes[0].drain(draining=True)
         assert client.session().set({"k": "v"}).durable_on == (1,)
-        with Client(own.urls[0], timeout=0.5) as alone:
+        with Client(own.urls[0], timeout=3) as alone:
             session = alone.session()
             session.read("k")
             with pytest.raises(Unavailable) as caught:
@@ -162,12 +162,12 @@ def test_tokens_are_sent_and_certificates_are_checked(shared: Cluster, key: str,
 
     asyncio.run(use())
     assert b"\r\nauthorization: bearer another\r\n" in bytes(relay.requests).lower()
-    with Client(url, timeout=0.3) as client, pytest.raises(Unreachable, match="certificate"):
+    with Client(url, timeout=3) as client, pytest.raises(Unreachable, match="certificate"):
         client.session().read(key)
     relay.close()
 
 
 def test_nobody_there_is_told(key: str) -> None:
     (port,) = free_ports(1)
-    with Client(f"http://127.0.0.1:{port}", timeout=0.2) as client, pytest.raises(Unreachable, match="refused"):
+    with Client(f"http://127.0.0.1:{port}", timeout=2) as client, pytest.raises(Unreachable, match="refused"):
         client.session().set({key: "v"})

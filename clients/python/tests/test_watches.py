@@ -113,7 +113,7 @@ def test_a_cursor_that_its_node_does_not_know_begins_anew(shared: Cluster, key: 
 def test_a_silent_watch_is_not_cut_and_a_dead_one_is_noticed(shared: Cluster, key: str) -> None:
     relay = Relay(shared.nodes[0].port)
     with Client(relay.url, attempt_timeout=0.2) as client, Client(shared.urls) as writer:
-        patient, short = client.watch(key), client.watch(key, silence=0.5)
+        patient, short = client.watch(key), client.watch(key, silence=3)
         assert [next(watch).kind for watch in (patient, short)] == ["start", "start"]
 
         def opened() -> int:

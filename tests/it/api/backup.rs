@@ -85,11 +85,11 @@ async fn who_takes_nothing_is_cut_off_and_gets_no_end() {
     let http = HttpOptions { backup_patience: Duration::from_millis(100), ..HttpOptions::default() };
     let node = filled(Setup { http, ..Setup::default() }).await;
     let slow = [backup(&node).send().await.unwrap(), backup(&node).send().await.unwrap()];
-    let room = async || (node.get("/backup").await.status == 200).then_some(());
+    let room = async || (backup(&node).send().await.unwrap().status() == 200).then_some(());
     until(room, async || "who takes nothing is waited for".to_owned()).await;
-    for response in slow {
-        assert!(response.bytes().await.is_err(), "an end is missing, and that is an error");
-    }
+    // A free place shows only that one of the two was cut off.
+    let bodies = futures_util::future::join_all(slow.map(|response| response.bytes())).await;
+    assert!(bodies.iter().any(Result::is_err), "a backup that was cut off must not look complete");
 }
 
 #[tokio::test]

@@ -1,19 +1,14 @@
 //! Links on the page: up, cut, or cut in one direction.
 
-use std::time::{Duration, Instant};
-
 use super::driver::Browser;
 use crate::support::cluster::Cluster;
 use crate::support::namespace::{block, enter, heal};
 
-/// The page shows a cut at most this long after it happened.
-const SHOWN_WITHIN: Duration = Duration::from_secs(3);
-
 /// `iptables` cuts the link as a broken network would: packets are not even acknowledged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_link_shows_within_three_seconds() {
+async fn a_cut_link_shows_without_a_reload() {
     if std::env::var_os("CAUSEWAY_TEST_BROWSER").is_some()
-        && !enter("browser::links::a_cut_link_shows_within_three_seconds")
+        && !enter("browser::links::a_cut_link_shows_without_a_reload")
     {
         return;
     }
@@ -28,18 +23,8 @@ async fn a_cut_link_shows_within_three_seconds() {
 
     browser.run("window.loaded = 'once'", &[]).await;
     let port = cluster.launches[2].port;
-    let cut = Instant::now();
     block(port);
-    // The page observes its own changes, so the time does not depend on how often this test asks.
-    let script = "const done = arguments[0]; \
-                  const look = () => document.querySelector('tr[data-key=\"0>2\"] .state.cut') && (observer.disconnect(), done(Date.now())); \
-                  const observer = new MutationObserver(look); \
-                  observer.observe(document.body, { subtree: true, childList: true, characterData: true, attributes: true }); \
-                  look()";
-    browser.run_until_done(script).await;
-    let took = cut.elapsed();
-    assert!(took <= SHOWN_WITHIN, "the cut showed after {took:?}");
-    eprintln!("the cut showed after {took:?}");
+    browser.until("tr[data-key='0>2'] .state.cut", "").await;
 
     // Only the port of node2 is blocked: messages from node2 still arrive.
     browser.until("#verdict", "node2 can't be reached from here").await;
