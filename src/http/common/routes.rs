@@ -28,7 +28,7 @@ pub(crate) enum RequiredScope {
     Nothing,
     /// Any token.
     Token,
-    /// A token with this scope. The call itself checks keys and prefixes with [`KeyAccess`].
+    /// A token with this scope. The call itself checks keys and prefixes with `KeyAccess`.
     ForSome(Scope),
     /// A token with this scope for all keys.
     ForAll(Scope),
