@@ -23,7 +23,7 @@ async fn pair(directory: &TempDir) -> [Process; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node() {
-    if !enter("scenarios::one_node") {
+    if !enter() {
         return;
     }
     let directory = TempDir::new().unwrap();
@@ -38,7 +38,7 @@ async fn one_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes() {
-    if !enter("scenarios::two_nodes") {
+    if !enter() {
         return;
     }
     let directory = TempDir::new().unwrap();
@@ -50,7 +50,7 @@ async fn two_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_different_keys() {
-    if !enter("scenarios::partition_different_keys") {
+    if !enter() {
         return;
     }
     let directory = TempDir::new().unwrap();
@@ -70,7 +70,7 @@ async fn partition_different_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_equal_keys() {
-    if !enter("scenarios::partition_equal_keys") {
+    if !enter() {
         return;
     }
     let directory = TempDir::new().unwrap();

@@ -32,8 +32,8 @@ const MOUNTS: Kind = Kind {
 
 /// Returns `true` inside a network namespace. Outside, runs the test again in a new one and returns `false`; if there
 /// can't be one, skips the test.
-pub(crate) fn enter(test: &str) -> bool {
-    let inside = enter_one_of(test, &NETWORK);
+pub(crate) fn enter() -> bool {
+    let inside = enter_one_of(&NETWORK);
     if inside {
         run("ip", &["link", "set", "lo", "up"]);
     }
@@ -41,14 +41,17 @@ pub(crate) fn enter(test: &str) -> bool {
 }
 
 /// Does the same as [`enter`] with a mount namespace.
-pub(crate) fn enter_mounts(test: &str) -> bool {
-    enter_one_of(test, &MOUNTS)
+pub(crate) fn enter_mounts() -> bool {
+    enter_one_of(&MOUNTS)
 }
 
-fn enter_one_of(test: &str, kind: &Kind) -> bool {
+fn enter_one_of(kind: &Kind) -> bool {
     if std::env::var_os(INSIDE).is_some() {
         return true;
     }
+    // The test harness names each thread after its test.
+    let thread = std::thread::current();
+    let test = thread.name().unwrap();
     let mut inside = match unshare(kind) {
         Ok(command) => command,
         Err(why) => {
@@ -58,8 +61,9 @@ fn enter_one_of(test: &str, kind: &Kind) -> bool {
     };
     inside.arg(std::env::current_exe().unwrap()).args(["--exact", test, "--nocapture"]).env(INSIDE, "1");
     let output = inside.output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "inside the namespace:\n{}", String::from_utf8_lossy(&text));
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "inside the namespace:\n{text}");
+    assert!(text.contains("test result: ok. 1 passed"), "{test} did not run inside the namespace:\n{text}");
     false
 }
 

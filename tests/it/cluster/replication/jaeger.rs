@@ -62,7 +62,7 @@ async fn the_real_jaeger_shows_a_whole_trace_and_warns_about_no_span_of_the_writ
     if !Path::new(PACKED).exists() {
         return skip(&format!("there is no {PACKED}"));
     }
-    if !enter("replication::jaeger::the_real_jaeger_shows_a_whole_trace_and_warns_about_no_span_of_the_writer") {
+    if !enter() {
         return;
     }
     let directory = TempDir::new().unwrap();

@@ -21,7 +21,7 @@ const TOO_MANY: usize = 1_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_without_room_refuses_writes_and_heals_without_a_restart() {
-    if !enter_mounts("disk_faults::room::a_disk_without_room_refuses_writes_and_heals_without_a_restart") {
+    if !enter_mounts() {
         return;
     }
     let directory = TempDir::new().unwrap();

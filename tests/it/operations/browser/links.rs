@@ -7,9 +7,7 @@ use crate::support::namespace::{block, enter, heal};
 /// `iptables` cuts the link as a broken network would: packets are not even acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cut_link_shows_without_a_reload() {
-    if std::env::var_os("CAUSEWAY_TEST_BROWSER").is_some()
-        && !enter("browser::links::a_cut_link_shows_without_a_reload")
-    {
+    if std::env::var_os("CAUSEWAY_TEST_BROWSER").is_some() && !enter() {
         return;
     }
     let Some(browser) = Browser::start().await else { return };

@@ -101,7 +101,7 @@ async fn a_full_delivery_buffer_is_said_once_and_when_it_has_room_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_is_almost_full_is_said_before_a_commit_fails() {
-    if !enter_mounts("metrics::logs::a_disk_that_is_almost_full_is_said_before_a_commit_fails") {
+    if !enter_mounts() {
         return;
     }
     const SIZE: u64 = 128 << 20;
