@@ -23,9 +23,10 @@ pub struct TransferProgress {
 impl TransferProgress {
     /// The estimated remaining time in milliseconds; `None` before the first key.
     pub fn left_ms(&self, now: WallMs) -> Option<u64> {
-        let spent = now.0.saturating_sub(self.began.0);
+        // The first chunk can take less than the clock's resolution.
+        let spent = now.0.saturating_sub(self.began.0).max(1);
         let left = self.all_keys.saturating_sub(self.keys);
-        (self.keys > 0).then(|| (u128::from(spent) * u128::from(left) / u128::from(self.keys)) as u64)
+        (self.keys > 0).then(|| (u128::from(spent) * u128::from(left)).div_ceil(self.keys.into()) as u64)
     }
 }
 
@@ -118,5 +119,19 @@ impl Transfers {
 
     pub(crate) fn incoming(&self) -> Option<TransferProgress> {
         *lock(&self.incoming)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_left_as_long_as_keys_are() {
+        let left = |keys, now| {
+            TransferProgress { peer: NodeId(1), began: WallMs(50), keys, bytes: 0, all_keys: 100 }.left_ms(WallMs(now))
+        };
+        assert_eq!([left(0, 60), left(20, 60), left(100, 60)], [None, Some(40), Some(0)]);
+        assert_eq!([left(20, 50), left(99, 50)], [Some(4), Some(1)], "in the first millisecond");
     }
 }
