@@ -16,7 +16,7 @@ pub fn body(input: &[u8]) {
         assert!((1..=limits.entries).contains(&keys.len()) && keys.len() == entries.len(), "keys twice or too many");
         for (key, value) in &entries {
             assert!((1..=limits.key_bytes).contains(&key.len()), "a key of {} bytes", key.len());
-            assert!(value.as_ref().is_none_or(|value| value.len() <= limits.value_bytes), "a value is too long");
+            assert!(value.as_ref().is_none_or(|value| value.size() <= limits.value_bytes), "a value is too long");
         }
     } else if let Ok(keys) = bodies::keys(rest, &limits) {
         let distinct: BTreeSet<_> = keys.iter().collect();

@@ -48,7 +48,7 @@ proptest! {
             prop_assert_eq!(entries.len(), said.len());
             for (key, value) in entries {
                 prop_assert!(!key.is_empty() && key.len() <= 4);
-                prop_assert_eq!(&said[&*key], &serde_json::Value::from(value.as_deref()));
+                prop_assert_eq!(&said[&*key], &serde_json::Value::from(value.as_ref().and_then(|value| value.text())));
             }
         }
     }

@@ -35,6 +35,7 @@ pub(super) enum WorkOutcome {
     /// The new floor of the log.
     Trim(Result<VersionVector, StorageError>),
     Install(Result<Box<InstalledState>, StorageError>),
+    PeerVersions(Result<(), StorageError>),
 }
 
 /// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the

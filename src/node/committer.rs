@@ -1,5 +1,6 @@
 //! The committer thread: makes all changes of the store, one at a time, so that the owner never waits for a sync.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
@@ -20,6 +21,8 @@ pub(super) enum Work {
     DropDamagedLog,
     /// Replace this node's state with the merge of it and a peer's.
     Install { builder: Box<dyn StateBuilder> },
+    /// Store the versions that the peers last spoke.
+    PeerVersions(BTreeMap<String, u32>),
 }
 
 pub(super) struct Committer {
@@ -49,6 +52,7 @@ impl Committer {
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
+            Work::PeerVersions(peers) => WorkOutcome::PeerVersions(attempt(|| self.storage.store_peer_versions(peers))),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.drop_damaged_log())),
             Work::Install { builder } => WorkOutcome::Install(attempt(|| self.storage.install(builder).map(Box::new))),
         }

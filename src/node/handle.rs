@@ -1,8 +1,10 @@
-//! [`NodeHandle`]: how `http` and `replication` write to a node and read from it. `waiting`, `draining` and
-//! `state_transfer` add the methods for their subjects.
+//! [`NodeHandle`]: how `http` and `replication` write to a node and read from it. `waiting`, `draining`, `expiry`
+//! and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
+use std::time::Instant;
 
 use tokio::sync::watch;
 
@@ -14,6 +16,7 @@ use super::history::History;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::{TransferReceiver, Transfers};
+use super::versions::OlderPeer;
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{
     AcceptedWrite, Input, Key, LinkId, OpRange, Push, PushAnswer, Rejection, Value, View, Write, WriteError,
@@ -52,6 +55,10 @@ pub(super) struct HandleShared {
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) started: WallMs,
+    /// The zero of the replica's monotonic time.
+    pub(super) epoch: Instant,
+    /// Caches that the store has held extended values.
+    pub(super) is_extended: AtomicBool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +73,8 @@ pub enum SubmitError {
     Overloaded(#[from] Overloaded),
     #[error(transparent)]
     Refused(#[from] WriteError),
+    #[error(transparent)]
+    OlderPeer(#[from] OlderPeer),
     /// The node is stopping. The outcome is unknown if the request was under way.
     #[error("this node is stopping")]
     Stopping,
@@ -104,7 +113,10 @@ impl NodeHandle {
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        let bytes = write.entries.iter().map(|(key, value)| size(key, value.as_ref())).sum();
+        if write.entries.iter().any(|(_, change)| change.is_extended()) {
+            self.check_peer_versions()?;
+        }
+        let bytes = write.entries.iter().map(|(key, change)| size(key, change.value())).sum();
         let permit = self.reserve(bytes)?;
         let under_way = Some(self.shared.gate.enter()?);
         self.take_disk_space(bytes)?;
@@ -191,5 +203,5 @@ impl NodeHandle {
 }
 
 fn size(key: &Key, value: Option<&Value>) -> usize {
-    key.len() + value.map_or(0, |value| value.len())
+    key.len() + value.map_or(0, Value::size)
 }

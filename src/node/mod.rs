@@ -16,6 +16,7 @@ mod command;
 mod committer;
 mod disk_reserve;
 mod draining;
+mod expiry;
 mod handle;
 mod history;
 mod inspector;
@@ -28,6 +29,7 @@ mod state_transfer;
 #[cfg(test)]
 mod tests;
 mod trimming;
+mod versions;
 mod waiting;
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
@@ -41,6 +43,7 @@ pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
+pub use versions::OlderPeer;
 pub use waiting::{NotReached, OriginGap};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -16,6 +16,7 @@ use super::replies::ReplyBatches;
 use super::state_transfer::TransferProgress;
 use super::state_transfer::TransferReceiver;
 use super::trimming::{CHECK_INTERVAL, Trimming};
+use super::versions::PeerVersions;
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
@@ -38,6 +39,7 @@ pub(super) struct Owner {
     pub(super) history: Arc<History>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
+    pub(super) peer_versions: PeerVersions,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
@@ -126,6 +128,8 @@ impl Owner {
                     WorkOutcome::Commit(outcome) => self.committed(outcome),
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
                     WorkOutcome::Install(outcome) => self.installed(outcome),
+                    WorkOutcome::PeerVersions(Ok(())) => {}
+                    WorkOutcome::PeerVersions(Err(error)) => tracing::warn!(%error, "can't store the peers' versions"),
                 }
             }
             Command::Stop => self.waiting.stopping = true,
@@ -187,7 +191,8 @@ impl Owner {
         if self.waiting.committing {
             return;
         }
-        let Some(work) = self.trim().or_else(|| self.group()).or_else(|| self.installation()) else { return };
+        let upkeep = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
+        let Some(work) = upkeep.or_else(|| self.group()).or_else(|| self.installation()) else { return };
         self.work.send(work).expect("the committer ends only after the owner, which holds this end");
         self.waiting.committing = true;
     }
@@ -219,6 +224,9 @@ impl Owner {
             return None;
         }
         self.note_damage();
+        // An idle node without peers gets no inputs, but the times in its view must advance.
+        self.replica.set_time(self.now());
+        self.publish();
         let view = self.view.borrow().clone();
         // An unfinished state transfer keeps ops in the log.
         self.transfer_receiver.end_if_over(&view);
@@ -258,16 +266,21 @@ impl Owner {
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
         if publish {
             // The view is published before the replies go out: a client that was told of its write must find it.
-            let view = Arc::new(self.replica.view());
-            let before = self.view.send_replace(view.clone());
-            if before.buffer_full != view.buffer_full {
-                self.observer.delivery_buffer(&view);
-            }
+            self.publish();
         }
         for effect in effects {
             self.carry_out(effect);
         }
         self.waiting.batches.send();
+    }
+
+    fn publish(&mut self) {
+        let view = Arc::new(self.replica.view());
+        let before = self.view.send_replace(view.clone());
+        self.peer_versions.note(&before, &view);
+        if before.buffer_full != view.buffer_full {
+            self.observer.delivery_buffer(&view);
+        }
     }
 
     fn carry_out(&mut self, effect: Effect) {

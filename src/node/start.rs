@@ -20,9 +20,10 @@ use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
 use super::state_transfer::TransferReceiver;
 use super::state_transfer::Transfers;
 use super::trimming::Trimming;
+use super::versions::PeerVersions;
 use super::wall_now;
 use crate::causality::{MAX_INCARNATIONS, NodeId};
-use crate::replica::{Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
+use crate::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use crate::storage::Storage;
 
 #[derive(Clone, Debug)]
@@ -76,7 +77,9 @@ pub fn start(
     let history = Arc::new(History::behind(recovered.checkpoint.position));
     let peers = PeerReports::new(request_senders);
     let (order_senders, orders): (_, Vec<_>) = replica_options.peers.iter().map(|_| mpsc::channel(1)).unzip();
-    let replica = Replica::new(replica_options, seed, recovered);
+    let mut replica = Replica::new(replica_options, seed, recovered);
+    let epoch = Instant::now();
+    replica.set_time(Now { mono: MonoMs(0), wall: wall_now() });
     let first_view = replica.view();
     warn_of_incarnations(&first_view, members.own);
     let (view_sender, view) = watch::channel(Arc::new(first_view));
@@ -97,38 +100,43 @@ pub fn start(
         replica,
         storage: storage.clone(),
         observer,
-        started: Instant::now(),
+        started: epoch,
         inbox,
         work,
         history: history.clone(),
         transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
+        peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
         orders: order_senders,
         view: view_sender,
         waiting: InProgress::default(),
     };
     let owner = spawn(owner, committer, ended_sender)?;
-    let disk = storage.clone();
-    // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
-    let disk_reserve = DiskReserve::new(min_free_bytes, move || disk.disk_space().map_or(u64::MAX, |space| space.free));
     let handle = NodeHandle {
         shared: Arc::new(HandleShared {
             members,
             commands,
             view,
+            disk_reserve: disk_reserve(min_free_bytes, storage.clone()),
             storage,
             writes: Admission::new(admission),
             pushes: Admission::new(admission),
-            disk_reserve,
             gate: Arc::default(),
             history,
             transfers,
             transfer_receiver,
             peers,
             started: wall_now(),
+            epoch,
+            is_extended: false.into(),
         }),
     };
     Ok(RunningNode { handle, orders, report_requests, ended, owner })
+}
+
+fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>) -> DiskReserve {
+    // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
+    DiskReserve::new(min_free_bytes, move || storage.disk_space().map_or(u64::MAX, |space| space.free))
 }
 
 fn members(options: &ReplicaOptions, addresses: Vec<String>) -> ConfiguredMembers {

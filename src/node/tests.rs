@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::causality::{CausalContext, NodeId, VersionVector};
 use crate::replica::*;
 use crate::storage::{
     BatchLimit, Damage, DiskSpace, LogHold, LogId, LogRun, LogSize, MemoryStorage, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp,
+    StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
 };
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
@@ -102,6 +103,14 @@ impl Storage for Gated {
         self.inner.install(builder)
     }
 
+    fn versions(&self) -> StoredVersions {
+        self.inner.versions()
+    }
+
+    fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
+        self.inner.store_peer_versions(peers)
+    }
+
     fn log_id(&self) -> LogId {
         self.inner.log_id()
     }
@@ -141,7 +150,7 @@ fn start_on(storage: Arc<Gated>, admission: AdmissionLimit) -> RunningNode {
 const ROOMY: AdmissionLimit = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
 
 fn write(key: &str, value: &str) -> Write {
-    Write { entries: vec![(key.into(), Some(value.into()))], replaces: Replaces::Held, trace: None, once: None }
+    Write { entries: vec![(key.into(), Some(value.into()).into())], replaces: Replaces::Held, trace: None, once: None }
 }
 
 async fn wait_until(condition: impl Fn() -> bool) {
@@ -157,7 +166,7 @@ async fn a_write_is_readable_and_reached_as_soon_as_it_is_answered() {
     let running = start_on(Arc::default(), ROOMY);
     let handle = running.handle.clone();
     let written = handle.write(write("k", "v")).await.unwrap();
-    assert_eq!(&*handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "v");
+    assert_eq!(handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "v".into());
     handle.reached(&written.context.wait, Duration::ZERO).await.unwrap();
     assert_eq!(handle.durable_on(written.dot, 1, Duration::ZERO).await, [NodeId(0)].into());
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
@@ -231,7 +240,7 @@ async fn a_failed_commit_leaves_a_read_only_node_that_says_so() {
     let refused = handle.write(write("k", "after")).await;
     assert!(matches!(refused, Err(SubmitError::Refused(WriteError::ReadOnly))), "{refused:?}");
     assert!(handle.view().read_only);
-    assert_eq!(&*handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "before");
+    assert_eq!(handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "before".into());
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
@@ -327,6 +336,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
         vector: VersionVector::default(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     };
     let digest = Push { cluster: "test".into(), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };
     // Admission does not check whether the sender is a peer.

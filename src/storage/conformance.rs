@@ -1,7 +1,7 @@
 //! Tests that every store must pass.
 #![allow(clippy::unwrap_used)]
 
-mod conflicts;
+mod indexes;
 mod ops;
 mod siblings;
 mod state_transfer;
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
 use crate::format;
-use crate::replica::{Append, Checkpoint, Entry, Key, KeyStates, Op, OpRange, Recovered, Siblings, Value};
+use crate::replica::{Append, Checkpoint, Entry, Key, KeyStates, KeyUpdate, Op, OpRange, Recovered, Siblings, Value};
 
 /// A store that can be closed and opened again.
 pub(super) trait Subject {
@@ -125,16 +125,15 @@ impl Log {
         let entries = entries.iter().map(|(key, value)| {
             let mut siblings = self.states.get(*key).cloned().unwrap_or_else(|| store.siblings(key).unwrap());
             let replaces = siblings.iter().map(|sibling| sibling.dot).filter(|dot| replaces(*dot)).collect();
-            let entry = Entry { key: Key::from(*key), value: value.map(Value::from), replaces };
-            siblings.apply(dot, hlc, position, &entry);
-            states.push((entry.key.clone(), siblings));
+            let entry = Entry::new(Key::from(*key), value.map(Value::from), replaces);
+            states.push(update(&mut siblings, dot, hlc, position, &entry));
             entry
         });
         let entries = entries.collect();
-        self.states.extend(states.iter().cloned());
+        self.states.extend(states.iter().map(|state| (state.key.clone(), state.siblings.clone())));
         self.ancestry.insert(dot.origin, &parents);
         self.ancestry.advance(&mut self.checkpoint.vector, dot);
-        let op = Op { dot, parents, deps: vec![], hlc, entries, trace: None, idempotency_key: None };
+        let op = Op { dot, parents, deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
         Append { position, op: Arc::new(op), states }
     }
 
@@ -147,11 +146,22 @@ impl Log {
 }
 
 pub(super) fn values(siblings: &Siblings) -> Vec<&str> {
-    siblings.iter().map(|sibling| &*sibling.value).collect()
+    siblings
+        .iter()
+        .map(|sibling| if let Value::Text(text) = &sibling.value { &**text } else { panic!("{sibling:?}") })
+        .collect()
+}
+
+/// Applies an entry of an op to the siblings of its key.
+fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &Entry) -> KeyUpdate {
+    let before = siblings.summary();
+    siblings.apply(dot, hlc, position, entry);
+    let sum = entry.value.as_ref().and_then(Value::counter);
+    KeyUpdate { key: entry.key.clone(), before, siblings: siblings.clone(), sum }
 }
 
 fn stored(append: &Append) -> StoredOp {
-    StoredOp { position: append.position, dot: append.op.dot, bytes: format::op::encode(&append.op).into() }
+    append.into()
 }
 
 pub(super) fn range(origin: Origin, first: u64, last: u64) -> OpRange {
@@ -169,7 +179,7 @@ fn a_commit_is_visible_as_a_whole<S: Subject>() {
     store.commit(&[first.clone(), second.clone()], &log.checkpoint).unwrap();
     let snapshot = store.snapshot().unwrap();
     assert_eq!(*snapshot.vector(), log.checkpoint.vector);
-    for (key, state) in first.states.iter().chain(&second.states) {
+    for KeyUpdate { key, siblings: state, .. } in first.states.iter().chain(&second.states) {
         assert_eq!(snapshot.siblings(key).unwrap(), *state);
         assert_eq!(store.siblings(key).unwrap(), *state);
     }
@@ -336,7 +346,7 @@ fn sibling_dots_are_those_of_the_siblings<S: Subject>() {
             // The second call may be answered from a cache.
             for _ in 0..2 {
                 let siblings = store.siblings(key).unwrap();
-                assert!(store.sibling_dots(key).unwrap().into_iter().eq(siblings.dots()), "{key}");
+                assert!(store.sibling_dots(key).unwrap().dots.into_iter().eq(siblings.dots()), "{key}");
             }
         }
     };
@@ -365,7 +375,7 @@ macro_rules! conformance {
     };
 }
 
-use conflicts::keys_with_siblings_are_listed;
+use indexes::conflicts_and_removals_are_listed;
 use ops::{
     a_log_keeps_its_id_which_no_other_has, ops_come_in_order_of_position, recent_idempotency_keys_are_recovered,
     the_bytes_of_ops_are_known, the_log_is_read_on_from_any_position,
@@ -403,7 +413,7 @@ conformance!(
     the_bytes_of_ops_are_known,
     recent_idempotency_keys_are_recovered,
     keys_are_listed_in_byte_order,
-    keys_with_siblings_are_listed,
+    conflicts_and_removals_are_listed,
     large_values_are_kept,
     what_was_committed_is_recovered,
     after_a_failed_commit_there_are_only_reads,

@@ -14,12 +14,13 @@ use self::log::MemoryLog;
 use self::state_transfer::MemoryStateBuilder;
 use super::{
     BatchLimit, Damage, DiskSpace, Holds, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp, check_order,
+    StateBuilder, Storage, StorageError, StoredOp, StoredVersions, check_order,
 };
 use crate::causality::{Ancestry, VersionVector};
 use crate::format;
 use crate::replica::{
-    Append, Checkpoint, InstalledState, Key, KeyStates, KeyedOps, OpRange, Recovered, Siblings, Unreadable,
+    Append, Checkpoint, InstalledState, Key, KeyStates, KeyUpdate, KeyedOps, OpRange, Recovered, Removal, Siblings,
+    Unreadable,
 };
 
 /// A store that lasts as long as its process. Clones share its data.
@@ -47,6 +48,8 @@ struct MemoryDisk {
     floor: VersionVector,
     /// The number of state transfers begun. Only the last can be installed.
     transfers: u64,
+    is_extended: bool,
+    peer_versions: BTreeMap<String, u32>,
     failed: bool,
 }
 
@@ -94,11 +97,12 @@ impl Storage for MemoryStorage {
             disk.failed = true;
             return Err(error);
         }
+        disk.is_extended |= appends.iter().any(|append| append.op.is_extended());
         let MemoryDisk { state, log, ancestry, .. } = &mut *disk;
         let state = Arc::make_mut(state);
         for Append { op, states, .. } in appends {
             ancestry.insert(op.dot.origin, &op.parents);
-            for (key, siblings) in states {
+            for KeyUpdate { key, siblings, .. } in states {
                 if siblings.is_empty() {
                     state.keys.remove(&**key);
                 } else {
@@ -175,10 +179,21 @@ impl Storage for MemoryStorage {
         let (keys, installed) = builder.finish(self, &disk)?;
         let InstalledState { checkpoint, ancestry, floor } = installed.clone();
         let own = disk.state.checkpoint.hlc;
+        disk.is_extended |= keys.values().any(Siblings::is_extended);
         disk.log.leap(checkpoint.position);
         (disk.ancestry, disk.floor) = (ancestry, floor);
         disk.state = Arc::new(MemoryState { keys, checkpoint: Checkpoint { hlc: own, ..checkpoint } });
         Ok(installed)
+    }
+
+    fn versions(&self) -> StoredVersions {
+        let disk = self.read();
+        StoredVersions { is_extended: disk.is_extended, began_empty: true, peers: disk.peer_versions.clone() }
+    }
+
+    fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
+        self.write()?.peer_versions = peers;
+        Ok(())
     }
 
     fn log_id(&self) -> LogId {
@@ -250,6 +265,14 @@ impl Snapshot for MemoryState {
         Ok(chunk)
     }
 
+    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
+        let all = self.keys.iter().filter_map(|(key, siblings)| Some((siblings.summary().removal?, key)));
+        let mut due: Vec<_> =
+            all.filter(|(removal, _)| removal.writer == through.writer && *removal <= through).collect();
+        due.sort();
+        Ok(due.into_iter().take(limit).map(|(_, key)| key.clone()).collect())
+    }
+
     fn conflicts(
         &self,
         prefix: &str,
@@ -257,7 +280,7 @@ impl Snapshot for MemoryState {
         limit: usize,
     ) -> Result<Vec<(String, Siblings)>, StorageError> {
         let mut keys = self.keys(prefix, after, usize::MAX)?;
-        keys.retain(|(_, siblings)| siblings.len() > 1);
+        keys.retain(|(_, siblings)| siblings.value_count() > 1);
         keys.truncate(limit);
         Ok(keys)
     }

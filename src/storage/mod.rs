@@ -26,6 +26,7 @@ pub use memory::MemoryStorage;
 pub use crate::replica::PeerState;
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -33,7 +34,8 @@ use bytes::Bytes;
 
 use self::holds::Holds;
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
-use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Siblings};
+use crate::format;
+use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Removal, Siblings};
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +100,11 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// either state.
     fn install(&self, builder: Box<dyn StateBuilder>) -> Result<InstalledState, StorageError>;
 
+    fn versions(&self) -> StoredVersions;
+
+    /// Replaces [`StoredVersions::peers`], durably.
+    fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError>;
+
     fn log_id(&self) -> LogId;
 
     /// The encoded bytes of the ops in these ranges that the log has.
@@ -108,6 +115,17 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn disk_bytes(&self) -> Result<u64, StorageError>;
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError>;
+}
+
+/// What a store remembers about the versions in its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredVersions {
+    /// Whether the store has ever held an [extended](crate::replica::Op::is_extended) op or sibling.
+    pub is_extended: bool,
+    /// Whether the store began empty, and not as a restored backup or under a release without extended values.
+    pub began_empty: bool,
+    /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
+    pub peers: BTreeMap<String, u32>,
 }
 
 /// The data of this node into which a peer's state is merged.
@@ -187,7 +205,11 @@ pub trait Snapshot: Send + Sync {
     /// `limit` allows (`limit.ops` counts keys), at least one, if there is any.
     fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
-    /// Like [`keys`](Self::keys), but returns only keys with more than one sibling. Other keys don't slow it down.
+    /// Returns at most `limit` keys whose [removal](crate::replica::KeySummary) has the writer of `through` and is not
+    /// later, the earliest first. Other keys don't slow it down.
+    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError>;
+
+    /// Like [`keys`](Self::keys), but returns only keys with more than one value. Other keys don't slow it down.
     fn conflicts(
         &self,
         prefix: &str,
@@ -247,6 +269,23 @@ pub struct StoredOp {
     pub dot: Dot,
     /// `format::op` bytes.
     pub bytes: Bytes,
+    /// In order of the entries. Peers don't get them.
+    pub sums: Vec<EntrySum>,
+}
+
+/// The [sum](crate::replica::KeyUpdate::sum) that this node showed after an entry of an op.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntrySum {
+    /// The index of the entry.
+    pub entry: u32,
+    pub sum: i128,
+}
+
+impl From<&Append> for StoredOp {
+    fn from(Append { position, op, states }: &Append) -> Self {
+        let sums = (0..).zip(states).filter_map(|(entry, state)| Some(EntrySum { entry, sum: state.sum? }));
+        Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), sums: sums.collect() }
+    }
 }
 
 /// Checks that the positions of a commit follow `last` without a gap.

@@ -26,7 +26,7 @@ fn push_of(bytes: usize) -> Vec<u8> {
 
 fn with_value(mut push: Push, bytes: usize) -> Push {
     for op in &mut push.ops {
-        let entry = Entry { key: "key".into(), value: Some("v".repeat(bytes).into()), replaces: Vec::new() };
+        let entry = Entry::new("key".into(), Some("v".repeat(bytes).into()), Vec::new());
         *op = Arc::new(Op { entries: vec![entry], ..(**op).clone() });
     }
     push

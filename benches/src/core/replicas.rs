@@ -98,7 +98,7 @@ impl Node {
         for effect in effects {
             if let Effect::Append(append) = effect {
                 through = append.position;
-                self.states.0.extend(append.states);
+                self.states.0.extend(append.states.into_iter().map(|state| (state.key, state.siblings)));
                 ops.push(append.op);
             }
         }
@@ -110,7 +110,7 @@ impl Node {
 }
 
 fn write_of(number: u64) -> Write {
-    let entries = vec![(format!("key-{:08}", number % KEYS).into(), Some("v".repeat(32).into()))];
+    let entries = vec![(format!("key-{:08}", number % KEYS).into(), Some("v".repeat(32).into()).into())];
     Write { entries, replaces: Replaces::Held, trace: None, once: None }
 }
 
@@ -155,6 +155,7 @@ pub(super) fn pushes(times: usize) -> Vec<Push> {
             vector,
             protocol: Protocol::OWN,
             wants_state: false,
+            clock: None,
         };
         Push { cluster: "bench".into(), to: Some(NodeId(1)), sender, ops, echo: None }
     };
@@ -192,6 +193,7 @@ fn two_of_many() -> [Node; 2] {
                 vector: vector.clone(),
                 protocol: Protocol::OWN,
                 wants_state: false,
+                clock: None,
             };
             let push = Push { cluster: "bench".into(), to: Some(NodeId(to)), sender, ops: ops.clone(), echo: None };
             nodes[to as usize].take(push);
@@ -219,6 +221,7 @@ pub(super) fn digest(times: usize) -> Box<dyn FnMut()> {
         vector: vector.clone(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     };
     let digest = |number| Push {
         cluster: "bench".into(),

@@ -15,12 +15,7 @@ fn dot(number: usize) -> Dot {
 
 /// This many siblings, with values of 32 bytes.
 pub(super) fn siblings(first: usize, count: usize) -> Siblings {
-    let sibling = |number| Sibling {
-        dot: dot(number),
-        hlc: Hlc(number as u64),
-        arrival: number as u64,
-        value: "v".repeat(32).into(),
-    };
+    let sibling = |number| Sibling::new(dot(number), Hlc(number as u64), number as u64, "v".repeat(32).into());
     Siblings::new((first..first + count).map(sibling).collect())
 }
 
@@ -33,7 +28,7 @@ pub(super) fn vector(nodes: u32) -> VersionVector {
 pub(super) fn apply<const COUNT: usize>(_: usize) -> Box<dyn FnMut()> {
     let held = siblings(0, COUNT);
     let replaces = held.iter().map(|sibling| sibling.dot).collect();
-    let entry = Entry { key: "key".into(), value: Some("v".repeat(32).into()), replaces };
+    let entry = Entry::new("key".into(), Some("v".repeat(32).into()), replaces);
     Box::new(move || {
         let mut siblings = black_box(&held).clone();
         siblings.apply(dot(COUNT), Hlc(1), 1, black_box(&entry));

@@ -122,7 +122,7 @@ impl Node {
     }
 
     fn write(&mut self, replaces: Replaces, value: Option<&str>, key: Option<&u8>) {
-        let entries = vec![("k".into(), value.map(Into::into))];
+        let entries = vec![("k".into(), value.map(Into::into).into())];
         let once = key.map(|key| IdempotentRequest { key: key.to_string().into(), context: CausalContext::default() });
         let write = Write { entries, replaces, trace: None, once };
         self.handle(Input::Write { request: RequestId(0), write });
@@ -145,7 +145,7 @@ impl Node {
         for append in self.appended.drain(..) {
             self.recovered.ancestry.insert(append.op.dot.origin, &append.op.parents);
             self.recovered.keyed.note(append.position, &append.op);
-            self.store.0.extend(append.states);
+            self.store.0.extend(append.states.into_iter().map(|state| (state.key, state.siblings)));
         }
         self.store.0.retain(|_, siblings| !siblings.is_empty());
         self.handle(Input::Persisted { through });

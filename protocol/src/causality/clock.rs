@@ -43,9 +43,14 @@ impl HybridClock {
         self.last
     }
 
+    /// The reading that [`tick`](Self::tick) would give.
+    pub fn next(&self, wall: WallMs) -> Hlc {
+        Hlc(self.last.0 + 1).max(Hlc::at(wall))
+    }
+
     /// A reading for a new op.
     pub fn tick(&mut self, wall: WallMs) -> Hlc {
-        self.last = Hlc(self.last.0 + 1).max(Hlc::at(wall));
+        self.last = self.next(wall);
         self.last
     }
 

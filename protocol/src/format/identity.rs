@@ -1,6 +1,8 @@
 //! The identity file of a data directory: which node owns the directory, and the format of its files. A node writes
 //! this file first, and reads it first.
 
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
@@ -18,6 +20,10 @@ pub struct StoredIdentity {
     pub node: NodeId,
     /// Random bits that identify the op log.
     pub log: u64,
+    /// Whether the directory began empty, under a release that speaks version 3 of the protocol.
+    pub began_empty: bool,
+    /// For the address of each configured peer, the newest version of the protocol that the peer last spoke.
+    pub peer_versions: BTreeMap<String, u32>,
 }
 
 #[derive(Encode, Decode)]
@@ -31,14 +37,21 @@ struct IdentityDto<'a> {
     node: u32,
     #[n(3)]
     log: u64,
+    #[n(4)]
+    began_empty: Option<bool>,
+    #[n(5)]
+    peer_versions: Option<BTreeMap<String, u32>>,
 }
 
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {
-    let StoredIdentity { format, cluster, node, log } = identity;
-    dto::seal(VERSION, &IdentityDto { format: *format, cluster, node: node.0, log: *log })
+    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions } = identity;
+    let began_empty = began_empty.then_some(true);
+    let peer_versions = (!peer_versions.is_empty()).then(|| peer_versions.clone());
+    dto::seal(VERSION, &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions })
 }
 
 pub fn decode(bytes: &[u8]) -> Result<StoredIdentity, FormatError> {
-    let IdentityDto { format, cluster, node, log } = dto::open(WHAT, VERSION, bytes)?;
-    Ok(StoredIdentity { format, cluster: cluster.to_owned(), node: NodeId(node), log })
+    let IdentityDto { format, cluster, node, log, began_empty, peer_versions } = dto::open(WHAT, VERSION, bytes)?;
+    let (began_empty, peer_versions) = (began_empty.unwrap_or_default(), peer_versions.unwrap_or_default());
+    Ok(StoredIdentity { format, cluster: cluster.to_owned(), node: NodeId(node), log, began_empty, peer_versions })
 }

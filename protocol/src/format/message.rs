@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::dto::List;
 use super::{FormatError, dto, op};
-use crate::causality::{Dot, NodeId};
+use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{Echo, Protocol, Push, PushAnswer, Rejection, Statement};
 
 /// The media type of messages between nodes.
@@ -60,6 +60,8 @@ struct StatementDto {
     /// Present only if true; older nodes skip it.
     #[n(9)]
     wants_state: Option<bool>,
+    #[n(10)]
+    clock: Option<u64>,
 }
 
 #[derive(Encode, Decode)]
@@ -185,7 +187,7 @@ pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<
 }
 
 fn write_statement(statement: &Statement) -> StatementDto {
-    let Statement { node, boot, number, vector, protocol, wants_state } = statement;
+    let Statement { node, boot, number, vector, protocol, wants_state, clock } = statement;
     let Protocol { oldest, newest } = *protocol;
     let protocol = Some(ProtocolDto { oldest, newest });
     StatementDto {
@@ -195,11 +197,12 @@ fn write_statement(statement: &Statement) -> StatementDto {
         vector: dto::write_vector(vector),
         protocol,
         wants_state: wants_state.then_some(true),
+        clock: clock.map(|wall| wall.0),
     }
 }
 
 fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
-    let StatementDto { node, boot, number, vector, protocol, wants_state } = dto;
+    let StatementDto { node, boot, number, vector, protocol, wants_state, clock } = dto;
     let node = NodeId(node);
     let said = |ProtocolDto { oldest, newest }| Protocol { oldest, newest };
     let protocol = protocol.map_or(Protocol::UNVERSIONED, said);
@@ -210,5 +213,13 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         return Err(FormatError::Protocol { node, found: protocol });
     }
     let vector = dto::read_vector(what, vector)?;
-    Ok(Statement { node, boot, number, vector, protocol, wants_state: wants_state.unwrap_or(false) })
+    Ok(Statement {
+        node,
+        boot,
+        number,
+        vector,
+        protocol,
+        wants_state: wants_state.unwrap_or(false),
+        clock: clock.map(WallMs),
+    })
 }

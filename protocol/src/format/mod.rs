@@ -23,5 +23,6 @@ pub mod state_transfer;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod value;
 
 pub use error::{FormatError, MAX_COUNTER};

@@ -7,18 +7,21 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use super::dto::List;
+use super::value::Wide;
 use super::{FormatError, ancestry, dto, frame};
 use crate::causality::{Dot, Hlc};
-use crate::replica::{Entry, MAX_IDEMPOTENCY_KEY_BYTES, Op, TraceContext};
+use crate::replica::{Entry, Expiry, MAX_IDEMPOTENCY_KEY_BYTES, Op, RequestRecord, TraceContext, Value};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
+/// Only [extended](Op::is_extended) ops have this version, so that older nodes can read all others.
+const VERSION_EXTENDED: u8 = 2;
 
 /// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
 /// other kinds of records put before a key.
 pub const MAX_KEY_BYTES: usize = u16::MAX as usize - 1;
 
-/// The number of the last field, the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
+/// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
 /// text below 24 bytes is added to that byte, a greater length follows it.
 const IDEMPOTENCY_KEY: u8 = 6;
 const SHORT_TEXT: u8 = 0x60;
@@ -46,16 +49,22 @@ struct OpDto<'a> {
     trace: Option<TraceDto>,
     #[b(6)]
     idempotency_key: Option<&'a str>,
+    #[n(7)]
+    request: Option<(Wide, Vec<Wide>)>,
 }
 
-#[derive(Encode, Decode)]
+#[derive(Decode)]
 struct EntryDto<'a> {
     #[b(0)]
     key: &'a str,
-    #[b(1)]
-    value: Option<&'a str>,
+    #[n(1)]
+    value: Option<Value>,
     #[b(2)]
     replaces: List<'a, Dot>,
+    #[n(3)]
+    expiry: Option<Expiry>,
+    #[n(4)]
+    touches: Option<Vec<Dot>>,
 }
 
 #[derive(Encode, Decode)]
@@ -70,15 +79,21 @@ struct TraceDto {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces } = self;
-        EntryDto { key, value: value.as_deref(), replaces: List::Borrowed(replaces) }.encode(to, context)
+        let Entry { key, value, replaces, expiry, touches } = self;
+        let (key, replaces) = (&**key, List::Borrowed(replaces));
+        if expiry.is_set() {
+            (key, value, replaces, expiry, touches).encode(to, context)
+        } else {
+            (key, value, replaces).encode(to, context)
+        }
     }
 }
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces } = from.decode_with(context)?;
-        Ok(Self { key: key.into(), value: value.map(Into::into), replaces: replaces.into_vec() })
+        let EntryDto { key, value, replaces, expiry, touches } = from.decode_with(context)?;
+        let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
+        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches })
     }
 }
 
@@ -97,6 +112,9 @@ impl<'a> From<&'a Op> for OpDto<'a> {
             entries: List::Borrowed(&op.entries),
             trace,
             idempotency_key: op.idempotency_key.as_deref(),
+            request: op.request.as_deref().map(|RequestRecord { hash, sums }| {
+                (hash.to_be_bytes().into(), sums.iter().map(|sum| sum.to_be_bytes().into()).collect())
+            }),
         }
     }
 }
@@ -116,22 +134,30 @@ impl From<OpDto<'_>> for Op {
             entries: dto.entries.into_vec(),
             trace,
             idempotency_key: dto.idempotency_key.map(Into::into),
+            request: dto.request.map(|(hash, sums)| {
+                let sums = sums.into_iter().map(|sum| i128::from_be_bytes(sum.into())).collect();
+                Box::new(RequestRecord { hash: u128::from_be_bytes(hash.into()), sums })
+            }),
         }
     }
 }
 
 pub fn encode(op: &Op) -> Vec<u8> {
-    dto::seal(VERSION, &OpDto::from(op))
+    dto::seal(version_of(op), &OpDto::from(op))
+}
+
+fn version_of(op: &Op) -> u8 {
+    if op.is_extended() { VERSION_EXTENDED } else { VERSION }
 }
 
 /// Decodes an op and checks all rules for ops, so that no later step can fail because of its content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
-    let payload = frame::open(WHAT, VERSION, bytes)?;
+    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_EXTENDED, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
     // Refuse other encodings: this node would store and forward such an op with other bytes, and lose a part of it.
     let is_exact = dto::is_written_as(&dto, payload);
     let op = Op::from(dto);
-    let not_exact = || (!is_exact).then_some(NOT_EXACT);
+    let not_exact = || (!is_exact || version != version_of(&op)).then_some(NOT_EXACT);
     match problem(&op).or_else(not_exact) {
         None => Ok(op),
         Some(problem) => Err(FormatError::IllFormedOp { dot: op.dot, problem }),
@@ -151,8 +177,11 @@ pub fn dot(bytes: &[u8]) -> Result<Dot, FormatError> {
 }
 
 /// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]: always true if it has one, and
-/// rarely if not. Reads only the end of the bytes that [`encode()`] returned, where the key would be.
+/// rarely if not, unless it is extended. Reads only the end of the bytes that [`encode()`] returned, where the key is.
 pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
+    if bytes.first() == Some(&VERSION_EXTENDED) {
+        return true;
+    }
     let payload = &bytes[..bytes.len().saturating_sub(frame::CHECKSUM_BYTES)];
     let tail = &payload[payload.len().saturating_sub(2 + 1 + MAX_IDEMPOTENCY_KEY_BYTES)..];
     let begins = |at: usize| match tail[at..] {
@@ -167,11 +196,12 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 /// Decodes an op in any encoding, and without checks of its content.
 #[cfg(test)]
 pub(super) fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
-    dto::open::<OpDto<'_>>(WHAT, VERSION, bytes).map(Op::from)
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_EXTENDED, bytes)?;
+    dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }
 
 fn problem(op: &Op) -> Option<&'static str> {
-    let replaced = op.entries.iter().flat_map(|entry| &entry.replaces);
+    let replaced = op.entries.iter().flat_map(|entry| entry.replaces.iter().chain(&entry.touches));
     let mut dots = op.parents.iter().chain(&op.deps).chain(replaced).chain([&op.dot]);
     if dots.any(|dot| !dto::is_counter(dot.counter)) {
         return Some("a counter is out of range");
@@ -187,6 +217,11 @@ fn problem(op: &Op) -> Option<&'static str> {
     }
     if op.deps.iter().any(|dep| dep.origin == op.dot.origin) {
         return Some("it depends on its own origin");
+    }
+    let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
+    let expected_sums = (op.idempotency_key.is_some() && op.is_extended()).then(adds);
+    if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
+        return Some("its record of the request does not match its entries");
     }
     entries_problem(op)
 }
@@ -204,6 +239,9 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         }
         if dto::has_one_twice(entry.replaces.iter()) {
             return Some("it replaces a sibling twice");
+        }
+        if entry.is_touch() && !entry.replaces.is_empty() {
+            return Some("a touch replaces a sibling");
         }
         if entry.replaces.contains(&op.dot) {
             return Some("it replaces itself");

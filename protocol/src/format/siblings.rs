@@ -1,8 +1,9 @@
 //! Key records: the siblings of one key, as the store keeps them.
 //!
-//! Version 1 contains all values, and is the only one in backups and messages. Version 2 exists only in the store: it
-//! leaves out the values that have records of their own.
+//! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that have records of
+//! their own. Versions 3 and 4 are the same two for keys with [extended](Siblings::is_extended) siblings.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use minicbor::decode::{self, Decoder};
@@ -12,11 +13,14 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc};
-use crate::replica::{Sibling, Siblings};
+use crate::replica::{Expiry, Sibling, Siblings, Value};
 
 const WHAT: &str = "key record";
-const VERSION: u8 = 1;
-const VERSION_STORED: u8 = 2;
+const NEWEST_VERSION: u8 = 4;
+
+fn version(is_whole: bool, is_extended: bool) -> u8 {
+    1 + u8::from(!is_whole) + 2 * u8::from(is_extended)
+}
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -33,89 +37,71 @@ struct SiblingDto<'a> {
     hlc: u64,
     #[n(2)]
     arrival: u64,
-    #[b(3)]
-    value: &'a str,
+    #[n(3)]
+    value: Option<Cow<'a, Value>>,
+    #[n(4)]
+    expiry: Option<Expiry>,
 }
 
 impl<C> Encode<C> for Sibling {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Self { dot, hlc, arrival, value } = self;
-        SiblingDto { dot: *dot, hlc: hlc.0, arrival: *arrival, value }.encode(to, context)
+        let value = self.has_value().then_some(Cow::Borrowed(&self.value));
+        let expiry = self.expiry.is_set().then_some(self.expiry);
+        SiblingDto { dot: self.dot, hlc: self.hlc.0, arrival: self.arrival, value, expiry }.encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Sibling {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let SiblingDto { dot, hlc, arrival, value } = from.decode_with(context)?;
-        Ok(Self { dot, hlc: Hlc(hlc), arrival, value: value.into() })
+        let SiblingDto { dot, hlc, arrival, value, expiry } = from.decode_with(context)?;
+        let sibling = match value {
+            Some(value) => Self::new(dot, Hlc(hlc), arrival, value.into_owned()),
+            None => Self::without_value(dot, Hlc(hlc), arrival),
+        };
+        Ok(Self { expiry: expiry.unwrap_or(Expiry::UNSET), ..sibling })
     }
-}
-
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct StoredDto<'a> {
-    #[b(0)]
-    siblings: Vec<StoredSiblingDto<'a>>,
-}
-
-#[derive(Encode, Decode)]
-struct StoredSiblingDto<'a> {
-    #[n(0)]
-    dot: Dot,
-    #[n(1)]
-    hlc: u64,
-    #[n(2)]
-    arrival: u64,
-    #[b(3)]
-    value: Option<&'a str>,
 }
 
 /// Encodes a key's siblings. A key without siblings has no record.
 pub fn encode(siblings: &Siblings) -> Vec<u8> {
-    dto::seal(VERSION, &SiblingsDto { siblings: List::Borrowed(siblings.iter().as_slice()) })
+    dto::seal(version_of(siblings), &SiblingsDto { siblings: List::Borrowed(siblings.iter().as_slice()) })
 }
 
 /// Encodes a record for the store, without the values of the siblings `out_of_line`.
 pub fn encode_without(siblings: &Siblings, out_of_line: &BTreeSet<Dot>) -> Vec<u8> {
-    if out_of_line.is_empty() {
-        return encode(siblings);
-    }
-    let siblings = siblings.iter().map(|Sibling { dot, hlc, arrival, value }| StoredSiblingDto {
-        dot: *dot,
-        hlc: hlc.0,
-        arrival: *arrival,
-        value: (!out_of_line.contains(dot)).then_some(value),
+    let stored = siblings.iter().map(|sibling| match *sibling {
+        Sibling { dot, hlc, arrival, expiry, .. } if out_of_line.contains(&dot) => {
+            Sibling { expiry, ..Sibling::without_value(dot, hlc, arrival) }
+        }
+        _ => sibling.clone(),
     });
-    dto::seal(VERSION_STORED, &StoredDto { siblings: siblings.collect() })
+    encode(&Siblings::new(stored.collect()))
 }
 
 /// Decodes a record with all values; it has at least one sibling.
 pub fn decode(bytes: &[u8]) -> Result<Siblings, FormatError> {
-    read(frame::open(WHAT, VERSION, bytes)?)
+    let siblings = decode_stored(bytes)?;
+    if is_whole(bytes) { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
 }
 
 /// Whether a valid record contains all values.
 pub fn is_whole(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&VERSION)
+    bytes.first().is_some_and(|found| [version(true, false), version(true, true)].contains(found))
 }
 
 /// Decodes a record of the store. Out-of-line values [are missing](Sibling::has_value).
 pub fn decode_stored(bytes: &[u8]) -> Result<Siblings, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_STORED, bytes)?;
-    if version == VERSION {
-        return read(payload);
+    let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
+    let SiblingsDto { siblings } = dto::read(WHAT, payload)?;
+    let siblings = checked(siblings.into_vec())?;
+    if version != version_of(&siblings) {
+        return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
     }
-    let StoredDto { siblings } = dto::read(WHAT, payload)?;
-    let siblings = siblings.into_iter().map(|StoredSiblingDto { dot, hlc, arrival, value }| match value {
-        Some(value) => Sibling { dot, hlc: Hlc(hlc), arrival, value: value.into() },
-        None => Sibling::without_value(dot, Hlc(hlc), arrival),
-    });
-    checked(siblings.collect())
+    Ok(siblings)
 }
 
-fn read(payload: &[u8]) -> Result<Siblings, FormatError> {
-    let SiblingsDto { siblings } = dto::read(WHAT, payload)?;
-    checked(siblings.into_vec())
+fn version_of(siblings: &Siblings) -> u8 {
+    version(siblings.iter().all(Sibling::has_value), siblings.is_extended())
 }
 
 fn checked(siblings: Vec<Sibling>) -> Result<Siblings, FormatError> {

@@ -121,7 +121,7 @@ impl DeliveryBuffer {
 }
 
 fn size(op: &Op) -> usize {
-    let entries = op.entries.iter().map(|entry| entry.key.len() + entry.value.as_ref().map_or(0, |value| value.len()));
+    let entries = op.entries.iter().map(|entry| entry.key.len() + entry.value.as_ref().map_or(0, |value| value.size()));
     entries.sum()
 }
 
@@ -135,9 +135,18 @@ mod tests {
 
     fn received(counter: u64, bytes: usize) -> ReceivedOp {
         let value = "v".repeat(bytes - 1);
-        let entries = vec![Entry { key: "k".into(), value: Some(value.as_str().into()), replaces: vec![] }];
+        let entries = vec![Entry::new("k".into(), Some(value.as_str().into()), vec![])];
         let (parents, deps, hlc) = (vec![], vec![], Hlc(counter));
-        let op = Op { dot: ORIGIN.dot(counter), parents, deps, hlc, entries, trace: None, idempotency_key: None };
+        let op = Op {
+            dot: ORIGIN.dot(counter),
+            parents,
+            deps,
+            hlc,
+            entries,
+            trace: None,
+            idempotency_key: None,
+            request: None,
+        };
         ReceivedOp { op: Arc::new(op), from: NodeId(0), at: Now { mono: MonoMs(0), wall: WallMs(0) } }
     }
 

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Unreadable;
+use super::change::Change;
+use super::cluster_clock::ClusterTime;
 use super::idempotency::KeyedOps;
 use super::message::{Push, PushAnswer, Rejection};
-use super::op::{Key, Op, TraceContext, Value};
+use super::op::{Entry, Key, Op, TraceContext};
 use super::protocol::Protocol;
-use super::siblings::Siblings;
+use super::siblings::{KeySummary, Siblings};
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -26,7 +29,7 @@ impl MonoMs {
 pub struct Now {
     /// For intervals.
     pub mono: MonoMs,
-    /// For the hybrid clock.
+    /// This node's wall clock.
     pub wall: WallMs,
 }
 
@@ -128,8 +131,7 @@ pub enum Effect {
 /// A client's write, already checked for sizes: at least one entry, and no key is empty or appears twice.
 #[derive(Clone, Debug)]
 pub struct Write {
-    /// Keys and values; `None` deletes the key.
-    pub entries: Vec<(Key, Option<Value>)>,
+    pub entries: Vec<(Key, Change)>,
     pub replaces: Replaces,
     pub trace: Option<TraceContext>,
     /// Set if the client wants repeated requests to result in one op only.
@@ -162,6 +164,35 @@ pub struct AcceptedWrite {
     pub context: CausalContext,
     /// Whether an earlier request with the same idempotency key made this write.
     pub replayed: bool,
+    /// `None` if the write has no add, no touch and no time to live.
+    pub results: Option<Arc<WriteResults>>,
+}
+
+/// What the adds, touches and times to live of a write resulted in.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteResults {
+    /// The new sum of each counter.
+    pub sums: Vec<(Key, i128)>,
+    /// The touched keys that had no live value.
+    pub missing: Vec<Key>,
+    /// When the first of the written and touched values expires.
+    pub expires: Option<WallMs>,
+}
+
+impl WriteResults {
+    /// `sums` has one sum for each entry that adds.
+    pub(super) fn of(entries: &[Entry], sums: &[i128]) -> Option<Arc<Self>> {
+        if sums.is_empty() && !entries.iter().any(|entry| entry.expiry.is_set()) {
+            return None;
+        }
+        let is_missing = |entry: &&Entry| entry.is_touch() && entry.touches.is_empty();
+        let counters = entries.iter().filter(|entry| entry.is_add()).map(|entry| entry.key.clone());
+        Some(Arc::new(Self {
+            sums: counters.zip(sums.iter().copied()).collect(),
+            missing: entries.iter().filter(is_missing).map(|entry| entry.key.clone()).collect(),
+            expires: entries.iter().filter(|entry| !is_missing(entry)).filter_map(|entry| entry.expiry.end()).min(),
+        }))
+    }
 }
 
 /// A write that was not accepted. Nothing changed, unless the variant says that the outcome is unknown.
@@ -171,6 +202,11 @@ pub enum WriteError {
         "key '{key}' has {siblings} siblings, the limit is {limit}: read it and write with the context of that read"
     )]
     TooManySiblings { key: Key, siblings: usize, limit: usize },
+    #[error("key '{key}' holds a value that is not a counter: delete it first, or add to another key")]
+    NotACounter { key: Key },
+    /// The answer to [`Change::RemoveExpired`] if all values were renewed or removed meanwhile.
+    #[error("no value is due for removal")]
+    NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
     KeyReused {
         /// The op that used the key first.
@@ -193,6 +229,12 @@ pub enum WriteError {
     Unreadable(String),
 }
 
+impl From<Unreadable> for WriteError {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::Unreadable(why)
+    }
+}
+
 /// One op to be made durable, with the key states that result from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
@@ -200,8 +242,20 @@ pub struct Append {
     /// state is installed ([`LEAP`](super::LEAP)).
     pub position: u64,
     pub op: Arc<Op>,
-    /// The siblings of every key that the op writes, after the op. Empty: the key is removed.
-    pub states: Vec<(Key, Siblings)>,
+    /// One for each entry of the op.
+    pub states: Vec<KeyUpdate>,
+}
+
+/// The effect of an entry on its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyUpdate {
+    pub key: Key,
+    pub before: KeySummary,
+    /// The siblings after the op. Empty: the key is removed.
+    pub siblings: Siblings,
+    /// After an add or a delete, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
+    /// it beside the op, for watches.
+    pub sum: Option<i128>,
 }
 
 /// The replica's state apart from the keys and the log, as of the last appended op. Every commit stores it.
@@ -221,7 +275,7 @@ pub struct Totals {
     /// Keys that have a value.
     pub keys: u64,
     pub conflicts: u64,
-    /// Values of all keys together.
+    /// Values of all keys together; see [`Siblings::value_count`].
     pub siblings: u64,
 }
 
@@ -342,6 +396,11 @@ pub struct View {
     pub duplicate_ids: BTreeMap<NodeId, WallMs>,
     /// Nodes that pushed but are not configured here, and when each was last heard. Limited to a few.
     pub unknown_members: BTreeMap<NodeId, WallMs>,
+    pub time: ClusterTime,
+    /// The cluster time up to which this node has all ops of a majority; `None` if it is unknown.
+    pub horizon: Option<WallMs>,
+    /// From how many keys this node has removed expired values in this run.
+    pub expired_keys: u64,
 }
 
 impl View {

@@ -15,16 +15,22 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::Replica;
-use super::effect::{AcceptedWrite, Effect, IdempotentRequest, MonoMs, Now, RequestId, WriteError};
-use super::op::{Key, Op, Value};
+use super::change::Change;
+use super::effect::{AcceptedWrite, Effect, IdempotentRequest, MonoMs, Now, RequestId, WriteError, WriteResults};
+use super::expiry::Ttl;
+use super::op::{Key, Op};
 use crate::causality::{Dot, Hlc};
 
 /// How long an op is found by its idempotency key. Counts from the op's arrival, or after a restart from its clock
 /// reading.
 pub const IDEMPOTENCY_TTL_MS: u64 = 10 * 60 * 1_000;
 
-/// The most ops in the cache. Each takes about 250 bytes.
+/// The most ops in the cache. Each takes about [`ENTRY_BYTES`]; an op with many results counts as several.
 const MAX_KEYS: usize = 100_000;
+const ENTRY_BYTES: usize = 250;
+
+/// The memory of a sum or a missing key, without the text of the key.
+const RESULT_BYTES: usize = 48;
 
 /// The longest idempotency key. An op with a longer one is not cached.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 64;
@@ -32,31 +38,52 @@ pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 64;
 /// The newest ops of a log that have an idempotency key, at most as many as the cache holds. A start fills the cache
 /// from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeyedOps(VecDeque<(Arc<str>, Hlc, IdempotencyEntry)>);
+pub struct KeyedOps {
+    ops: VecDeque<(Arc<str>, Hlc, IdempotencyEntry)>,
+    weight: usize,
+}
 
 impl KeyedOps {
     /// Adds the next op of the log, if it has a key.
     pub fn note(&mut self, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
-        if self.0.len() >= MAX_KEYS {
-            self.0.pop_front();
+        let cached = IdempotencyEntry::of(position, op);
+        self.weight += cached.weight();
+        while self.weight > MAX_KEYS
+            && let Some((_, _, oldest)) = self.ops.pop_front()
+        {
+            self.weight -= oldest.weight();
         }
-        self.0.push_back((key.clone(), op.hlc, IdempotencyEntry::of(position, op)));
+        self.ops.push_back((key.clone(), op.hlc, cached));
     }
 }
 
 /// A cached op.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct IdempotencyEntry {
     dot: Dot,
     position: u64,
-    fingerprint: u128,
+    hash: u128,
+    results: Option<Arc<WriteResults>>,
 }
 
 impl IdempotencyEntry {
     fn of(position: u64, op: &Op) -> Self {
-        let entries = op.entries.iter().map(|entry| (&entry.key, entry.value.as_ref()));
-        Self { dot: op.dot, position, fingerprint: fingerprint(entries) }
+        let (hash, results) = match &op.request {
+            Some(request) => (request.hash, WriteResults::of(&op.entries, &request.sums)),
+            None => {
+                let hashes = op.entries.iter().map(|entry| change_hash(&entry.key, &entry.value.clone().into()));
+                (hashes.fold(0, u128::wrapping_add), None)
+            }
+        };
+        Self { dot: op.dot, position, hash, results }
+    }
+
+    /// Returns as how many ops the entry counts.
+    fn weight(&self) -> usize {
+        let Some(results) = &self.results else { return 1 };
+        let keys = results.sums.iter().map(|(key, _)| key).chain(&results.missing);
+        1 + keys.map(|key| RESULT_BYTES + key.len()).sum::<usize>() / ENTRY_BYTES
     }
 }
 
@@ -64,6 +91,7 @@ impl IdempotencyEntry {
 #[derive(Debug)]
 pub(super) struct IdempotencyCache {
     entries: BTreeMap<Arc<str>, IdempotencyEntry>,
+    weight: usize,
     /// When each key expires, in order of arrival.
     order: VecDeque<(MonoMs, Arc<str>)>,
     /// Ops from the log at the start. They enter the cache with the first input, which tells the time.
@@ -81,7 +109,7 @@ struct WaitingRepeat {
 
 impl IdempotencyCache {
     pub(super) fn new(earlier: KeyedOps) -> Self {
-        Self { entries: BTreeMap::new(), order: VecDeque::new(), earlier, waiting: Vec::new() }
+        Self { entries: BTreeMap::new(), weight: 0, order: VecDeque::new(), earlier, waiting: Vec::new() }
     }
 
     /// Adds an op that was just staged, if it has a key.
@@ -97,14 +125,15 @@ impl IdempotencyCache {
 
     fn find(&mut self, now: Now, key: &str) -> Option<IdempotencyEntry> {
         self.forget_old(now);
-        self.entries.get(key).copied()
+        self.entries.get(key).cloned()
     }
 
     fn remember(&mut self, key: Arc<str>, until: MonoMs, cached: IdempotencyEntry) {
         if self.entries.contains_key(&key) {
             return;
         }
-        if self.order.len() >= MAX_KEYS {
+        self.weight += cached.weight();
+        while self.weight > MAX_KEYS && !self.order.is_empty() {
             self.forget_first();
         }
         self.entries.insert(key.clone(), cached);
@@ -114,7 +143,7 @@ impl IdempotencyCache {
     }
 
     fn forget_old(&mut self, now: Now) {
-        for (key, hlc, cached) in std::mem::take(&mut self.earlier).0 {
+        for (key, hlc, cached) in std::mem::take(&mut self.earlier).ops {
             let age = now.wall.0.saturating_sub(hlc.wall().0);
             if age < IDEMPOTENCY_TTL_MS {
                 self.remember(key, MonoMs(now.mono.0.saturating_add(IDEMPOTENCY_TTL_MS - age)), cached);
@@ -127,7 +156,7 @@ impl IdempotencyCache {
 
     fn forget_first(&mut self) {
         if let Some((_, key)) = self.order.pop_front() {
-            self.entries.remove(&key);
+            self.weight -= self.entries.remove(&key).map_or(0, |cached| cached.weight());
         }
     }
 }
@@ -139,16 +168,16 @@ impl Replica {
         now: Now,
         request: RequestId,
         once: &IdempotentRequest,
-        entries: &[(Key, Option<Value>)],
+        entries: &[(Key, Change)],
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let Some(IdempotencyEntry { dot, position, fingerprint: first }) = self.idempotency.find(now, &once.key) else {
+        let Some(IdempotencyEntry { dot, position, hash, results }) = self.idempotency.find(now, &once.key) else {
             return false;
         };
-        let outcome = if fingerprint(entries.iter().map(|(key, value)| (key, value.as_ref()))) == first {
+        let outcome = if request_hash(entries) == hash {
             // Not the state's vector: it may include writes of others that this client never saw.
             let context = once.context.clone().after_write(dot, &self.ancestry);
-            Ok(AcceptedWrite { dot, context, replayed: true })
+            Ok(AcceptedWrite { dot, context, replayed: true, results })
         } else {
             Err(WriteError::KeyReused { dot })
         };
@@ -183,19 +212,33 @@ fn key_of(op: &Op) -> Option<&Arc<str>> {
     op.idempotency_key.as_ref().filter(|key| key.len() <= MAX_IDEMPOTENCY_KEY_BYTES)
 }
 
-/// Hashes keys and values regardless of their order, because JSON defines none. No key appears twice, so a sum is
+/// Hashes keys and changes regardless of their order, because JSON defines none. No key appears twice, so a sum is
 /// enough. Two different writes collide with a probability of 2⁻¹²⁸. A client that provokes a collision deceives only
 /// itself.
-fn fingerprint<'a>(entries: impl Iterator<Item = (&'a Key, Option<&'a Value>)>) -> u128 {
-    let hashes = entries.map(|(key, value)| {
-        let mut hasher = Xxh3::new();
-        hasher.update(&(key.len() as u64).to_le_bytes());
-        hasher.update(key.as_bytes());
-        hasher.update(&[u8::from(value.is_some())]);
-        hasher.update(value.map_or(&[], |value| value.as_bytes()));
-        hasher.digest128()
-    });
-    hashes.fold(0, u128::wrapping_add)
+pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
+    changes.iter().map(|(key, change)| change_hash(key, change)).fold(0, u128::wrapping_add)
+}
+
+/// Ops store the result, so it must stay the same in later releases.
+fn change_hash(key: &str, change: &Change) -> u128 {
+    let (kind, amount, ttl) = match change {
+        Change::Delete | Change::RemoveExpired => (0, 0, None),
+        Change::Set(_, ttl) => (1, 0, Some(*ttl)),
+        Change::Touch(ttl) => (2, 0, Some(*ttl)),
+        Change::Add(amount, ttl) => (3, *amount, *ttl),
+    };
+    let ttl_ms = match ttl {
+        None => 0,
+        Some(Ttl::Millis(ttl_ms)) => ttl_ms,
+        Some(Ttl::Unlimited) => u64::MAX,
+    };
+    let mut hasher = Xxh3::new();
+    hasher.update([kind, amount.cast_unsigned(), ttl_ms, key.len() as u64].map(u64::to_le_bytes).as_flattened());
+    hasher.update(key.as_bytes());
+    if let Some(value) = change.value() {
+        hasher.update(&value.bytes());
+    }
+    hasher.digest128()
 }
 
 #[cfg(test)]
@@ -211,10 +254,10 @@ mod tests {
     }
 
     fn op(key: &str, counter: u64, wall: WallMs) -> Op {
-        let entries = vec![Entry { key: "k".into(), value: Some("v".into()), replaces: vec![] }];
+        let entries = vec![Entry::new("k".into(), Some("v".into()), vec![])];
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(counter);
         let (parents, deps, idempotency_key) = (vec![], vec![], Some(key.into()));
-        Op { dot, parents, deps, hlc: Hlc::at(wall), entries, trace: None, idempotency_key }
+        Op { dot, parents, deps, hlc: Hlc::at(wall), entries, trace: None, idempotency_key, request: None }
     }
 
     fn found(idempotency: &mut IdempotencyCache, now: Now, key: &str) -> Option<u64> {
@@ -291,9 +334,9 @@ mod tests {
     #[test]
     fn writes_are_told_apart_by_all_of_their_entries_in_whatever_order() {
         let of = |entries: &[(&str, Option<&str>)]| {
-            let entries: Vec<(Key, Option<Value>)> =
-                entries.iter().map(|(key, value)| ((*key).into(), value.map(Into::into))).collect();
-            fingerprint(entries.iter().map(|(key, value)| (key, value.as_ref())))
+            let entries: Vec<(Key, Change)> =
+                entries.iter().map(|(key, value)| ((*key).into(), value.map(Into::into).into())).collect();
+            request_hash(&entries)
         };
         let all: [&[(&str, Option<&str>)]; 9] = [
             &[("a", Some("b"))],

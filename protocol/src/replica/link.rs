@@ -346,6 +346,12 @@ impl Replica {
             return;
         }
         link.node = Some(node);
+        if let Some(sent) = link.last_sent {
+            self.horizons[id.0].answered(sent, &answer.receiver, &self.applied, &self.ancestry);
+            if let Some(wall) = answer.receiver.clock {
+                self.cluster_clock.read_answer(id, wall, sent, now.mono);
+            }
+        }
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.note_push(!carried.is_empty());
@@ -434,6 +440,9 @@ impl Replica {
         link.touch();
         if link.failures > 0 {
             link.retry_at = now.mono;
+        }
+        if let Some(wall) = statement.clock.filter(|_| link.is_newer(&statement, false)) {
+            self.cluster_clock.read_push(LinkId(index), wall, now.mono);
         }
         self.learn(now, LinkId(index), statement, None, effects);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::op::Op;
 use super::protocol::Protocol;
-use crate::causality::{Dot, NodeId, VersionVector};
+use crate::causality::{Dot, NodeId, VersionVector, WallMs};
 
 /// A node's message about its own state. Of two statements of one boot, the one with the higher `number` *replaces* the
 /// other. Statements are never merged, because the vector of a restored node goes back.
@@ -24,6 +24,8 @@ pub struct Statement {
     pub protocol: Protocol,
     /// Whether the node's stored data is damaged, so that it needs the whole state of a peer.
     pub wants_state: bool,
+    /// The node's own wall clock; `None` from nodes before version 3 of the protocol.
+    pub clock: Option<WallMs>,
 }
 
 /// Ops for a peer, in an order in which the peer can deliver them, as far as the sender knows. A push without ops is a

@@ -48,6 +48,16 @@
 //! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
 //! into its own and *installs* the result ([`state_transfer`]).
 //!
+//! # Expiry and counters
+//!
+//! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never
+//! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
+//! delete removes them ([`removal`]). A *touch* gives siblings another [`Expiry`]. It names them by dot, so it can't bring
+//! back a deleted value.
+//!
+//! A counter has one sibling for each origin that added to it, a *part*. Only that origin changes the part, so concurrent
+//! adds never conflict ([`change`]). Readers see the sum.
+//!
 //! # Idempotency
 //!
 //! A write may carry an idempotency key. The op keeps the key, so every node that has the op recognizes a repeated
@@ -70,9 +80,12 @@
 //! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
 //! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
+mod change;
+mod cluster_clock;
 mod delivery;
 mod duplicate_ids;
 mod effect;
+mod expiry;
 mod idempotency;
 mod link;
 mod members;
@@ -81,36 +94,46 @@ mod op;
 mod peer_progress;
 mod protocol;
 mod receive;
+mod removal;
 mod siblings;
 mod staging;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod value;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+pub use change::Change;
+pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
-    AcceptedWrite, Append, Checkpoint, Effect, IdempotentRequest, Input, InstalledState, LinkId, LinkView, MonoMs, Now,
-    OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write, WriteError,
+    AcceptedWrite, Append, Checkpoint, Effect, IdempotentRequest, Input, InstalledState, KeyUpdate, LinkId, LinkView,
+    MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write,
+    WriteError, WriteResults,
 };
+pub use expiry::{Expiry, MAX_TTL_MS, Ttl};
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
-pub use op::{Entry, Key, Op, TraceContext, Value};
+pub use op::{Entry, Key, Op, RequestRecord, TraceContext};
 pub use protocol::{Feature, Protocol};
-pub use siblings::{Sibling, Siblings};
+pub use removal::Removal;
+pub use siblings::{KeySummary, Sibling, SiblingDots, Siblings};
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
+pub use value::Value;
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
 };
+use cluster_clock::ClusterClock;
 use delivery::DeliveryBuffer;
 use duplicate_ids::DuplicateIds;
 use idempotency::IdempotencyCache;
 use link::Link;
 use receive::PendingAnswer;
+use removal::PeerHorizon;
 use staging::{Overlay, Staged};
 
 /// How many milliseconds after [`Replica::due`] an [`Input::Tick`] may come. This lets one tick serve everything that
@@ -126,8 +149,8 @@ pub trait KeyStates {
 
     /// Returns the dots of the siblings of `key`. This is enough for a write that replaces all of them, and a store may
     /// know the dots without a read.
-    fn sibling_dots(&self, key: &str) -> Result<Vec<Dot>, Unreadable> {
-        Ok(self.siblings(key)?.dots().collect())
+    fn sibling_dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
+        Ok(SiblingDots::from(&self.siblings(key)?))
     }
 }
 
@@ -198,6 +221,9 @@ pub struct Replica {
     statements: u64,
     random: SplitMix64,
     clock: HybridClock,
+    cluster_clock: ClusterClock,
+    /// The time of the last input.
+    now: Now,
     /// The current incarnation; `None` before the first write of this run.
     origin: Option<Origin>,
     /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
@@ -220,6 +246,8 @@ pub struct Replica {
     answers: VecDeque<PendingAnswer>,
     buffer: DeliveryBuffer,
     links: Vec<Link>,
+    /// One for each link.
+    horizons: Vec<PeerHorizon>,
     /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
     unknown: BTreeMap<NodeId, WallMs>,
     idempotency: IdempotencyCache,
@@ -230,6 +258,7 @@ pub struct Replica {
     received_ops: u64,
     redundant_ops: u64,
     received_pushes: u64,
+    expired_keys: u64,
 }
 
 impl Replica {
@@ -241,6 +270,8 @@ impl Replica {
             statements: 0,
             random: SplitMix64(seed.random),
             clock: HybridClock::resume(checkpoint.hlc),
+            cluster_clock: ClusterClock::new(options.peers.len()),
+            now: Now::default(),
             origin: None,
             changed: BTreeMap::new(),
             staged: checkpoint.vector.clone(),
@@ -257,6 +288,7 @@ impl Replica {
             answers: VecDeque::new(),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             links: options.peers.iter().map(|node| Link::new(*node)).collect(),
+            horizons: vec![PeerHorizon::default(); options.peers.len()],
             unknown: BTreeMap::new(),
             idempotency: IdempotencyCache::new(keyed),
             duplicate_ids: DuplicateIds::default(),
@@ -265,12 +297,14 @@ impl Replica {
             received_ops: 0,
             redundant_ops: 0,
             received_pushes: 0,
+            expired_keys: 0,
             options,
         }
     }
 
     /// Takes one input and returns what to do. Reads from `states` only the keys that an op writes.
     pub fn handle(&mut self, now: Now, input: Input, states: &dyn KeyStates) -> Vec<Effect> {
+        self.set_time(now);
         let mut effects = Vec::new();
         // A new write is not durable yet, so there is nothing to send to peers.
         let may_offer = !matches!(input, Input::Write { .. });
@@ -297,6 +331,16 @@ impl Replica {
             self.offer_all(now, &mut effects);
         }
         effects
+    }
+
+    /// Tells the time without another input. The first [view](Self::view) needs this to know cluster time.
+    pub fn set_time(&mut self, now: Now) {
+        self.now = now;
+        self.cluster_clock.read_own(now);
+    }
+
+    fn cluster_time(&self) -> WallMs {
+        self.cluster_clock.time().at(self.now.mono)
     }
 
     /// Returns when the replica needs an [`Input::Tick`], unless another input comes first. `None`: it needs none.
@@ -335,6 +379,9 @@ impl Replica {
             installations: self.installations,
             duplicate_ids: self.duplicate_ids.view(),
             unknown_members: self.unknown_members(),
+            time: self.cluster_clock.time(),
+            horizon: self.horizon(),
+            expired_keys: self.expired_keys,
         }
     }
 
@@ -347,6 +394,7 @@ impl Replica {
             vector: self.applied.clone(),
             protocol: Protocol::OWN,
             wants_state: self.wants_state,
+            clock: Some(self.now.wall),
         }
     }
 }

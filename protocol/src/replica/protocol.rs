@@ -21,11 +21,13 @@ pub struct Protocol {
 pub enum Feature {
     /// A node can send a peer its whole state.
     StateTransfer,
+    /// Ops and siblings with bytes that are not UTF-8, with counters, or with expiries.
+    ExtendedValues,
 }
 
 impl Protocol {
     /// The versions that this program speaks.
-    pub const OWN: Self = Self { oldest: 1, newest: 2 };
+    pub const OWN: Self = Self { oldest: 1, newest: 3 };
 
     /// The versions of a node whose statements name none: release 0.1.0.
     pub const UNVERSIONED: Self = Self { oldest: 1, newest: 1 };
@@ -39,6 +41,7 @@ impl Protocol {
     pub fn has(self, feature: Feature) -> bool {
         let since = match feature {
             Feature::StateTransfer => 2,
+            Feature::ExtendedValues => 3,
         };
         self.newest >= since
     }
@@ -55,6 +58,7 @@ impl fmt::Display for Feature {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.write_str(match self {
             Self::StateTransfer => "state transfer",
+            Self::ExtendedValues => "binary values, expiry and counters",
         })
     }
 }

@@ -1,12 +1,18 @@
 //! Siblings: the values of one key whose writes did not know of each other. This is a dotted version vector set, as in
 //! Preguiça, Baquero et al., "Dotted Version Vectors", 2010. Because delivery is causal, one version vector for the
 //! whole node is enough, instead of one for each key.
+//!
+//! The store holds a counter as one sibling for each origin, and keeps expired siblings for a while. Clients see neither:
+//! they get [`Siblings::live`].
 
 use std::slice;
 use std::sync::{Arc, LazyLock};
 
-use super::op::{Entry, Value};
-use crate::causality::{Dot, Hlc};
+use super::expiry::Expiry;
+use super::op::Entry;
+use super::removal::Removal;
+use super::value::Value;
+use crate::causality::{Dot, Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sibling {
@@ -18,19 +24,55 @@ pub struct Sibling {
     /// same everywhere.
     pub arrival: u64,
     pub value: Value,
+    pub expiry: Expiry,
 }
 
 /// Stands for a value that was not loaded from the store. It is recognized by its address, which no other text has.
-static IN_STORE: LazyLock<Value> = LazyLock::new(|| "(in the store)".into());
+static IN_STORE: LazyLock<Arc<str>> = LazyLock::new(|| "(in the store)".into());
 
 impl Sibling {
+    /// Returns a sibling without an expiry.
+    pub fn new(dot: Dot, hlc: Hlc, arrival: u64, value: Value) -> Self {
+        Self { dot, hlc, arrival, value, expiry: Expiry::UNSET }
+    }
+
     /// Returns a sibling whose value was not loaded. A write that keeps the sibling does not need the value.
     pub fn without_value(dot: Dot, hlc: Hlc, arrival: u64) -> Self {
-        Self { dot, hlc, arrival, value: IN_STORE.clone() }
+        Self::new(dot, hlc, arrival, Value::Text(IN_STORE.clone()))
     }
 
     pub fn has_value(&self) -> bool {
-        !Arc::ptr_eq(&self.value, &IN_STORE)
+        !matches!(&self.value, Value::Text(text) if Arc::ptr_eq(text, &IN_STORE))
+    }
+
+    /// Whether the sibling needs [`Feature::ExtendedValues`](super::Feature::ExtendedValues).
+    pub fn is_extended(&self) -> bool {
+        self.expiry.is_set() || self.value.is_extended()
+    }
+
+    fn is_part(&self) -> bool {
+        self.value.counter().is_some()
+    }
+}
+
+/// What totals and indexes need to know about a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeySummary {
+    /// See [`Siblings::value_count`].
+    pub values: usize,
+    pub removal: Option<Removal>,
+}
+
+/// A key without its values: enough for an op that replaces all of its siblings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiblingDots {
+    pub dots: Vec<Dot>,
+    pub summary: KeySummary,
+}
+
+impl From<&Siblings> for SiblingDots {
+    fn from(siblings: &Siblings) -> Self {
+        Self { dots: siblings.dots().collect(), summary: siblings.summary() }
     }
 }
 
@@ -81,16 +123,69 @@ impl Siblings {
         self.0.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
     }
 
-    /// Removes the siblings that an entry replaces.
-    pub fn replace(&mut self, entry: &Entry) {
+    /// Applies one entry of the op `dot`: removes the siblings that it replaces, renews those that it touches, and adds
+    /// its value if it has one.
+    pub fn apply(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry) {
         self.0.retain(|sibling| !entry.replaces.contains(&sibling.dot));
+        for sibling in self.0.iter_mut().filter(|sibling| entry.touches.contains(&sibling.dot)) {
+            sibling.expiry = sibling.expiry.max(entry.expiry);
+        }
+        if let Some(value) = &entry.value {
+            // Most keys have one sibling, and `push` would make room for four.
+            self.0.reserve_exact(1);
+            self.0.push(Sibling { dot, hlc, arrival, value: value.clone(), expiry: entry.expiry });
+        }
     }
 
-    /// Applies one entry of the op `dot`: removes the siblings that it replaces, and adds its value if it has one.
-    pub fn apply(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry) {
-        self.replace(entry);
-        if let Some(value) = &entry.value {
-            self.0.push(Sibling { dot, hlc, arrival, value: value.clone() });
+    pub fn is_extended(&self) -> bool {
+        self.0.iter().any(Sibling::is_extended)
+    }
+
+    /// Returns the number of values, expired ones included. All parts of a counter are one value.
+    pub fn value_count(&self) -> usize {
+        let parts = self.0.iter().filter(|sibling| sibling.is_part()).count();
+        self.0.len() - parts.saturating_sub(1)
+    }
+
+    pub fn summary(&self) -> KeySummary {
+        let due = self.0.iter().filter_map(|sibling| Some((sibling.expiry.removable_at()?, sibling.dot.origin.node)));
+        KeySummary { values: self.value_count(), removal: due.min().map(|(at, writer)| Removal { writer, at }) }
+    }
+
+    /// Returns what clients see at the cluster time `now`: no expired siblings, and a counter as one sibling with its sum.
+    /// That sibling has the dot of the newest part, the latest arrival and the latest end.
+    pub fn live(self, now: WallMs) -> Self {
+        if !self.is_extended() {
+            return self;
         }
+        let live = self.unexpired(now).map(|(sibling, expiry)| Sibling { expiry, ..sibling.clone() });
+        let (parts, mut shown): (Vec<_>, Vec<_>) = live.partition(Sibling::is_part);
+        let counter = parts.into_iter().reduce(|earlier, later| {
+            let (hlc, dot) = (earlier.hlc, earlier.dot).max((later.hlc, later.dot));
+            let expiry = std::cmp::max_by_key(earlier.expiry, later.expiry, |expiry| (expiry.at, *expiry));
+            Sibling { dot, hlc, expiry, ..later }
+        });
+        shown
+            .extend(counter.zip(self.sum(now)).map(|(counter, sum)| Sibling { value: Value::Counter(sum), ..counter }));
+        Self::new(shown)
+    }
+
+    /// Returns the sum of the counter's parts that are live at `now`, if there are any.
+    pub(super) fn sum(&self, now: WallMs) -> Option<i128> {
+        self.unexpired(now).filter_map(|(sibling, _)| sibling.value.counter()).reduce(i128::wrapping_add)
+    }
+
+    /// Iterates over the siblings, each with the expiry that holds for it. A part that never got one has the greatest
+    /// of the other parts, because one node may count while another sets the expiry.
+    pub(super) fn with_expiries(&self) -> impl Iterator<Item = (&Sibling, Expiry)> {
+        let of_counter = self.0.iter().filter(|sibling| sibling.is_part()).map(|part| part.expiry).max();
+        self.0.iter().map(move |sibling| {
+            let inherited = of_counter.filter(|_| sibling.is_part() && !sibling.expiry.is_set());
+            (sibling, inherited.unwrap_or(sibling.expiry))
+        })
+    }
+
+    pub(super) fn unexpired(&self, now: WallMs) -> impl Iterator<Item = (&Sibling, Expiry)> {
+        self.with_expiries().filter(move |(_, expiry)| expiry.is_live(now))
     }
 }

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::delivery::ReceivedOp;
-use super::effect::{AcceptedWrite, Append, Effect, Now, Replaces, RequestId, Totals, Visible, WriteError};
+use super::effect::{
+    AcceptedWrite, Append, Effect, KeyUpdate, Now, Replaces, RequestId, Totals, Visible, WriteError, WriteResults,
+};
 use super::message::Rejection;
-use super::op::{Entry, Key, Op};
-use super::siblings::Siblings;
+use super::op::{Key, Op};
+use super::siblings::{KeySummary, SiblingDots, Siblings};
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot, NodeId, WallMs};
 
@@ -25,10 +27,15 @@ impl Overlay {
 /// A key as it is before an op that writes it.
 #[derive(Debug)]
 pub(super) struct KeyBefore {
-    /// The number of its siblings.
-    siblings: usize,
-    /// Those that the op does not replace.
-    kept: Siblings,
+    summary: KeySummary,
+    /// Its siblings; may be empty if the op replaces them all.
+    siblings: Siblings,
+}
+
+impl From<Siblings> for KeyBefore {
+    fn from(siblings: Siblings) -> Self {
+        Self { summary: siblings.summary(), siblings }
+    }
 }
 
 /// An op between its staging and its commit.
@@ -45,7 +52,7 @@ pub(super) struct Staged {
 #[derive(Debug)]
 pub(super) enum OpSource {
     /// A client of this node, which waits for an answer. `Replaces` decides the causal context in the answer.
-    Client(RequestId, Replaces),
+    Client(RequestId, Replaces, Option<Arc<WriteResults>>),
     /// A peer. Its push is answered once the log is durable up to some position (`PendingAnswer`).
     Peer(NodeId),
 }
@@ -60,28 +67,23 @@ impl Replica {
     }
 
     /// Returns the dots of a key's siblings as of the last staged op.
-    pub(super) fn staged_dots(&self, key: &str, states: &dyn KeyStates) -> Result<Vec<Dot>, Unreadable> {
+    pub(super) fn staged_dots(&self, key: &str, states: &dyn KeyStates) -> Result<SiblingDots, Unreadable> {
         match self.overlay.get(key) {
-            Some(siblings) => Ok(siblings.dots().collect()),
+            Some(siblings) => Ok(siblings.into()),
             None => states.sibling_dots(key),
         }
     }
 
-    /// Returns the key of an entry as it is before the op. The key has `siblings` siblings, and the op keeps `stay` of
-    /// them. If it keeps none, nothing is read.
+    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read.
     pub(super) fn before(
         &self,
-        entry: &Entry,
-        siblings: usize,
-        stay: usize,
+        key: &str,
+        summary: KeySummary,
+        replaces_all: bool,
         states: &dyn KeyStates,
     ) -> Result<KeyBefore, Unreadable> {
-        if stay == 0 {
-            return Ok(KeyBefore { siblings, kept: Siblings::default() });
-        }
-        let mut kept = self.staged_siblings(&entry.key, states)?;
-        kept.replace(entry);
-        Ok(KeyBefore { siblings, kept })
+        let siblings = if replaces_all { Siblings::default() } else { self.staged_siblings(key, states)? };
+        Ok(KeyBefore { summary, siblings })
     }
 
     /// Appends an op to the log. `keys` has the keys of its entries, in their order.
@@ -102,12 +104,14 @@ impl Replica {
             self.changed.insert(op.dot.origin, op.dot.counter);
         }
         let mut states = Vec::with_capacity(keys.len());
-        for (entry, KeyBefore { siblings, kept: mut state }) in op.entries.iter().zip(keys) {
-            state.apply(op.dot, op.hlc, self.position, entry);
-            self.staged_totals.remove(siblings);
-            self.staged_totals.add(state.len());
-            self.overlay.0.insert(entry.key.clone(), (self.position, state.clone()));
-            states.push((entry.key.clone(), state));
+        for (entry, KeyBefore { summary: before, mut siblings }) in op.entries.iter().zip(keys) {
+            siblings.apply(op.dot, op.hlc, self.position, entry);
+            self.staged_totals.remove(before.values);
+            self.staged_totals.add(siblings.value_count());
+            self.overlay.0.insert(entry.key.clone(), (self.position, siblings.clone()));
+            let counts = entry.is_add() || (entry.value.is_none() && !entry.is_touch());
+            let sum = if counts { siblings.sum(self.cluster_time()) } else { None };
+            states.push(KeyUpdate { key: entry.key.clone(), before, siblings, sum });
         }
         effects.push(Effect::Append(Append { position: self.position, op: op.clone(), states }));
         self.idempotency.note(received, self.position, &op);
@@ -131,9 +135,9 @@ impl Replica {
             // come again.
             let mut keys = Vec::with_capacity(op.entries.len());
             for entry in &op.entries {
-                let dots = self.staged_dots(&entry.key, states)?;
-                let stay = dots.iter().filter(|dot| !entry.replaces.contains(dot)).count();
-                keys.push(self.before(entry, dots.len(), stay, states)?);
+                let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
+                let replaces_all = dots.iter().all(|dot| entry.replaces.contains(dot));
+                keys.push(self.before(&entry.key, summary, replaces_all, states)?);
             }
             self.stage(op, keys, OpSource::Peer(from), at, effects);
             for waiting in self.buffer.take_blocked_on(dot) {
@@ -163,7 +167,7 @@ impl Replica {
             self.ancestry.advance(&mut self.applied, op.dot);
             origins.insert(op.dot.origin);
             let from = match source {
-                OpSource::Client(request, replaces) => {
+                OpSource::Client(request, replaces, results) => {
                     // Ops are applied in log order, so `applied` is the vector at this op's position in the log.
                     let context = match replaces {
                         Replaces::Held => CausalContext::of_state(self.applied.clone()),
@@ -171,7 +175,7 @@ impl Replica {
                     };
                     effects.push(Effect::Written {
                         request,
-                        outcome: Ok(AcceptedWrite { dot: op.dot, context, replayed: false }),
+                        outcome: Ok(AcceptedWrite { dot: op.dot, context, replayed: false, results }),
                     });
                     None
                 }
@@ -190,7 +194,7 @@ impl Replica {
     pub(super) fn persist_failed(&mut self, effects: &mut Vec<Effect>) {
         self.read_only = true;
         for staged in std::mem::take(&mut self.pending) {
-            if let OpSource::Client(request, _) = staged.source {
+            if let OpSource::Client(request, ..) = staged.source {
                 effects.push(Effect::Written { request, outcome: Err(WriteError::OutcomeUnknown) });
             }
         }

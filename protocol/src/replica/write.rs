@@ -2,11 +2,26 @@
 
 use std::sync::Arc;
 
-use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError};
-use super::op::{Entry, Key, Op, Value};
+use super::change::{self, Change, NextOp};
+use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError, WriteResults};
+use super::expiry::{Expiry, Ttl};
+use super::idempotency::request_hash;
+use super::op::{Entry, Key, Op, RequestRecord};
+use super::siblings::SiblingDots;
 use super::staging::{KeyBefore, OpSource};
-use super::{KeyStates, Replica, Unreadable};
+use super::{KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
+
+/// The entries of an op that is not staged yet.
+struct PreparedWrite {
+    entries: Vec<Entry>,
+    /// The key of each entry.
+    keys: Vec<KeyBefore>,
+    /// The new sum for each entry that adds.
+    sums: Vec<i128>,
+    /// How many entries remove expired values.
+    removals: u64,
+}
 
 impl Replica {
     pub(super) fn write(
@@ -21,54 +36,96 @@ impl Replica {
         if once.as_ref().is_some_and(|once| self.repeat(now, request, once, &entries, effects)) {
             return;
         }
-        let (entries, keys) = match self.check(entries, &replaces, states) {
-            Ok(checked) => checked,
+        let is_recorded = once.is_some() && entries.iter().any(|(_, change)| change.is_extended());
+        let hash = is_recorded.then(|| request_hash(&entries));
+        let PreparedWrite { entries, keys, sums, removals } = match self.prepare(now, entries, &replaces, states) {
+            Ok(prepared) => prepared,
             Err(error) => return effects.push(Effect::Written { request, outcome: Err(error) }),
         };
+        self.expired_keys += removals;
         let (dot, parents) = self.next_dot();
         let deps = self.take_deps(dot);
         let hlc = self.clock.tick(now.wall);
         let idempotency_key = once.map(|once| once.key);
-        let op = Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key });
-        self.stage(op, keys, OpSource::Client(request, replaces), now, effects);
+        let results = WriteResults::of(&entries, &sums);
+        let record = hash.map(|hash| Box::new(RequestRecord { hash, sums }));
+        let op = Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record });
+        self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects);
     }
 
-    /// Returns the write's entries with the dots that they replace, and the keys before the write. Changes nothing.
-    fn check(
+    /// Turns the changes into entries, or refuses them all. Changes nothing.
+    fn prepare(
         &self,
-        written: Vec<(Key, Option<Value>)>,
+        now: Now,
+        changes: Vec<(Key, Change)>,
         replaced: &Replaces,
         states: &dyn KeyStates,
-    ) -> Result<(Vec<Entry>, Vec<KeyBefore>), WriteError> {
+    ) -> Result<PreparedWrite, WriteError> {
         if self.read_only {
             return Err(WriteError::ReadOnly);
         }
         if self.is_out_of_incarnations() {
             return Err(WriteError::TooManyIncarnations { limit: self.options.max_incarnations });
         }
-        let unreadable = |Unreadable(why)| WriteError::Unreadable(why);
-        let mut entries = Vec::with_capacity(written.len());
-        let mut keys = Vec::with_capacity(written.len());
-        for (key, value) in written {
-            let dots = self.staged_dots(&key, states).map_err(unreadable)?;
-            let siblings = dots.len();
-            let replaces: Vec<Dot> = match replaced {
-                Replaces::Held => dots,
-                Replaces::Seen(context) => {
-                    dots.into_iter().filter(|dot| context.seen.covers(*dot, &self.ancestry)).collect()
+        let next = NextOp {
+            origin: self.last_own().map(|last| last.origin),
+            hlc: self.clock.next(now.wall),
+            now: self.cluster_time(),
+        };
+        let (entries, keys) = (Vec::with_capacity(changes.len()), Vec::with_capacity(changes.len()));
+        let mut prepared = PreparedWrite { entries, keys, sums: Vec::new(), removals: 0 };
+        for (key, change) in changes {
+            let (entry, before) = match change {
+                Change::Set(value, ttl) => {
+                    let expiry = if ttl == Ttl::Unlimited { Expiry::UNSET } else { next.expiry(ttl, Expiry::UNSET) };
+                    self.overwrite(Entry { expiry, ..Entry::new(key, Some(value), Vec::new()) }, replaced, states)?
+                }
+                Change::Delete => self.overwrite(Entry::new(key, None, Vec::new()), replaced, states)?,
+                Change::Touch(ttl) => {
+                    let siblings = self.staged_siblings(&key, states)?;
+                    (next.touch(key, &siblings, ttl), siblings.into())
+                }
+                Change::Add(amount, ttl) => {
+                    let siblings = self.staged_siblings(&key, states)?;
+                    let entry = next.add(key, &siblings, amount, ttl)?;
+                    prepared.sums.push(siblings.sum(next.now).unwrap_or(0).wrapping_add(amount.into()));
+                    (entry, siblings.into())
+                }
+                Change::RemoveExpired => {
+                    let siblings = self.staged_siblings(&key, states)?;
+                    let entry = self.horizon().and_then(|horizon| change::remove_expired(key, &siblings, horizon));
+                    let Some(entry) = entry else { continue };
+                    prepared.removals += 1;
+                    (entry, siblings.into())
                 }
             };
-            let adds = value.is_some() && replaces.is_empty();
-            if adds && siblings >= self.options.max_siblings {
-                let limit = self.options.max_siblings;
-                return Err(WriteError::TooManySiblings { key, siblings, limit });
-            }
-            let stay = siblings - replaces.len();
-            let entry = Entry { key, value, replaces };
-            keys.push(self.before(&entry, siblings, stay, states).map_err(unreadable)?);
-            entries.push(entry);
+            prepared.entries.push(entry);
+            prepared.keys.push(before);
         }
-        Ok((entries, keys))
+        if prepared.entries.is_empty() { Err(WriteError::NothingExpired) } else { Ok(prepared) }
+    }
+
+    /// Completes the entry of a write or a delete with the dots that it replaces.
+    fn overwrite(
+        &self,
+        mut entry: Entry,
+        replaced: &Replaces,
+        states: &dyn KeyStates,
+    ) -> Result<(Entry, KeyBefore), WriteError> {
+        let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
+        let held = dots.len();
+        entry.replaces = match replaced {
+            Replaces::Held => dots,
+            Replaces::Seen(context) => {
+                dots.into_iter().filter(|dot| context.seen.covers(*dot, &self.ancestry)).collect()
+            }
+        };
+        let (siblings, limit) = (summary.values, self.options.max_siblings);
+        if entry.value.is_some() && entry.replaces.is_empty() && siblings >= limit {
+            return Err(WriteError::TooManySiblings { key: entry.key, siblings, limit });
+        }
+        let before = self.before(&entry.key, summary, entry.replaces.len() == held, states)?;
+        Ok((entry, before))
     }
 
     /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or

@@ -204,14 +204,19 @@ fn key_fingerprint(key: &str, siblings: &Siblings) -> u128 {
     let mut siblings: Vec<_> = siblings.iter().collect();
     siblings.sort_by_key(|sibling| sibling.dot);
     let mut hash = Xxh3::new();
-    let mut text = |text: &str| {
-        hash.update(&(text.len() as u64).to_be_bytes());
-        hash.update(text.as_bytes());
+    let mut field = |bytes: &[u8]| {
+        hash.update(&(bytes.len() as u64).to_be_bytes());
+        hash.update(bytes);
     };
-    text(key);
+    field(key.as_bytes());
     for sibling in siblings {
-        text(&sibling.dot.to_string());
-        text(&sibling.value);
+        field(sibling.dot.to_string().as_bytes());
+        field(&sibling.value.bytes());
+        // Other siblings have the same fingerprint as in older releases.
+        if sibling.is_extended() {
+            let (is_part, expiry) = (sibling.value.counter().is_some(), sibling.expiry);
+            field([is_part.into(), expiry.stamp.0, expiry.at.0, expiry.ttl_ms].map(u64::to_be_bytes).as_flattened());
+        }
     }
     hash.digest128()
 }
@@ -234,7 +239,7 @@ mod tests {
     fn siblings(values: &[(u32, u64, &str)]) -> Siblings {
         let sibling = |(node, arrival, value): &(u32, u64, &str)| {
             let dot = Origin::new(NodeId(*node), Incarnation(7)).dot(1);
-            Sibling { dot, hlc: Hlc(1), arrival: *arrival, value: (*value).into() }
+            Sibling::new(dot, Hlc(1), *arrival, (*value).into())
         };
         Siblings::new(values.iter().map(sibling).collect())
     }

@@ -16,5 +16,5 @@ impl FetchSize {
 }
 
 pub(crate) fn value_bytes(found: &[(String, Siblings)]) -> usize {
-    found.iter().flat_map(|(_, siblings)| siblings.iter()).map(|sibling| sibling.value.len()).sum()
+    found.iter().flat_map(|(_, siblings)| siblings.iter()).map(|sibling| sibling.value.size()).sum()
 }

@@ -192,6 +192,12 @@ impl From<SubmitError> for Problem {
             SubmitError::Refused(WriteError::TooManyIncarnations { limit }) => {
                 Self::new(Kind::TooManyIncarnations, detail).with("limit", limit)
             }
+            SubmitError::OlderPeer(peer) => Self::new(Kind::NotSupportedYet, detail)
+                .with("node", peer.node.map(|node| node.0))
+                .with("address", peer.address),
+            SubmitError::Refused(WriteError::NotACounter { key }) => Self::new(Kind::NotACounter, detail).about(&key),
+            // No client can ask for a removal.
+            SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
             SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

@@ -14,7 +14,7 @@ use super::problem::Problem;
 use super::query::bad_value;
 use crate::causality::{Dot, WallMs};
 use crate::node::NodeHandle;
-use crate::replica::{Op, Sibling, Siblings, TraceContext, Value};
+use crate::replica::{Op, Sibling, Siblings, TraceContext};
 
 /// Which of several siblings a read shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]
@@ -74,7 +74,7 @@ fn is_zero(count: &usize) -> bool {
 
 impl<'a> KeySiblings<'a> {
     pub(crate) fn new(key: &'a str, siblings: &Siblings, resolve: Resolve, room: &mut ValueBudget) -> Self {
-        let fitting = resolve.ordered(siblings).into_iter().take_while(|sibling| room.takes(sibling.value.len()));
+        let fitting = resolve.ordered(siblings).into_iter().take_while(|sibling| room.takes(sibling.value.size()));
         let shown: Vec<SiblingView> = fitting.map(SiblingView::from).collect();
         let left_out = siblings.len() - shown.len();
         Self { key, siblings: shown, left_out }
@@ -94,7 +94,7 @@ impl<'a> KeySiblings<'a> {
 #[schema(as = Sibling)]
 struct SiblingView {
     #[schema(value_type = String)]
-    value: Value,
+    value: String,
     /// The name of the write.
     dot: String,
     /// The node that accepted the write.
@@ -108,7 +108,7 @@ struct SiblingView {
 impl From<&Sibling> for SiblingView {
     fn from(sibling: &Sibling) -> Self {
         Self {
-            value: sibling.value.clone(),
+            value: sibling.value.text().unwrap_or_default().into(),
             dot: sibling.dot.to_string(),
             node: sibling.dot.origin.node.0,
             written_at: time(sibling.hlc.wall()),

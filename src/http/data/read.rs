@@ -90,7 +90,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     let (body, kind) = if resolve == Resolve::All || headers::wants_json(headers) {
         (all(&key, resolve, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
     } else {
-        (Bytes::copy_from_slice(shown.value.as_bytes()), TEXT)
+        (Bytes::copy_from_slice(&shown.value.bytes()), TEXT)
     };
     let mut shown = ShownValue::of(body, kind, headers);
     shown.body = state.answers.hold(shown.body)?;

@@ -15,7 +15,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
 use crate::http::common::{body, json, query};
-use crate::replica::{Key, Value};
+use crate::replica::Key;
 use crate::storage::Snapshot;
 
 /// One value for each key, in the form of a write, so that it can be written back; with `resolve=all`, all siblings.
@@ -26,7 +26,7 @@ struct ReadManyAnswer<'a> {
     /// The value of each key; missing with `resolve=all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = BTreeMap<String, Option<String>>)]
-    values: Option<BTreeMap<&'a str, Option<Value>>>,
+    values: Option<BTreeMap<&'a str, Option<String>>>,
     /// How many siblings a key has, if more than one; missing with `resolve=all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = BTreeMap<String, usize>)]
@@ -108,7 +108,7 @@ fn plain(
     let (mut values, mut several, mut left_out) = (BTreeMap::new(), BTreeMap::new(), &[][..]);
     for (index, key) in keys.iter().enumerate() {
         let siblings = snapshot.siblings(key)?;
-        let value = resolve.shown(&siblings).map(|sibling| sibling.value.clone());
+        let value = resolve.shown(&siblings).and_then(|sibling| sibling.value.text()).map(String::from);
         if !room.takes(value.as_deref().map_or(0, str::len)) {
             left_out = &keys[index..];
             break;

@@ -115,6 +115,7 @@ pub(super) async fn set(State(state): SharedDataState, request: Request) -> Resu
 
     session.reached(&state.node).await?;
     let once = key.map(|key| IdempotentRequest { key, context: session.context.clone().unwrap_or_default() });
+    let entries = entries.into_iter().map(|(key, value)| (key, value.into())).collect();
     let began = Instant::now();
     let written = state.node.write(Write { entries, replaces, trace, once }).await?;
     if !written.replayed {

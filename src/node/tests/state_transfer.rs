@@ -45,6 +45,7 @@ impl Peer {
             vector: self.vector(),
             protocol: Protocol::OWN,
             wants_state: false,
+            clock: None,
         };
         let push = Push { cluster: "test".into(), to: Some(NodeId(0)), sender: statement, ops: vec![], echo: None };
         let recovered = self.storage.recovered();
@@ -73,7 +74,7 @@ fn up_to(key: &str) -> ChunkOutcome {
 
 fn shown(node: &NodeHandle, key: &str) -> Option<String> {
     let siblings = node.snapshot().unwrap().siblings(key).unwrap();
-    siblings.latest().map(|sibling| sibling.value.to_string())
+    siblings.latest().map(|sibling| sibling.value.text().unwrap().into_owned())
 }
 
 #[tokio::test]
@@ -176,7 +177,7 @@ async fn what_is_written_while_a_state_is_installed_waits_and_is_kept() {
     // Another peer can begin a transfer again.
     assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::All);
     let siblings = node.snapshot().unwrap().siblings("a").unwrap();
-    let values: Vec<_> = siblings.iter().map(|sibling| &*sibling.value).collect();
+    let values: Vec<_> = siblings.iter().map(|sibling| sibling.value.text().unwrap()).collect();
     assert!(values == ["after"] || values == ["after", "1"], "{values:?}");
     assert_eq!(shown(&node, "b").as_deref(), Some("2"));
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();

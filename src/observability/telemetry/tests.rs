@@ -90,7 +90,7 @@ fn at(ms: u64) -> SystemTime {
 }
 
 fn visible(counter: u64, accepted_ms: u64, flags: u8, from: Option<NodeId>) -> Visible {
-    let entry = Entry { key: "k".into(), value: Some("v".into()), replaces: Vec::new() };
+    let entry = Entry::new("k".into(), Some("v".into()), Vec::new());
     let op = Op {
         dot: ORIGIN.dot(counter),
         parents: Vec::new(),
@@ -99,6 +99,7 @@ fn visible(counter: u64, accepted_ms: u64, flags: u8, from: Option<NodeId>) -> V
         entries: vec![entry],
         trace: Some(trace(counter, flags)),
         idempotency_key: None,
+        request: None,
     };
     Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5) }
 }
@@ -216,7 +217,7 @@ async fn after_a_restart_the_spans_come_from_the_log() {
     let mut dots = Vec::new();
     for counter in 1..=600 {
         let write = Write {
-            entries: vec![("k".into(), Some("v".into()))],
+            entries: vec![("k".into(), Some("v".into()).into())],
             replaces: Replaces::Held,
             trace: Some(trace(counter, u8::from(counter % 2 == 0))),
             once: None,

@@ -48,11 +48,20 @@ impl Node {
         let entries = entries.iter().map(|(key, value)| {
             let held = self.states.get(*key).into_iter().flat_map(Siblings::iter);
             let replaces = held.map(|sibling| sibling.dot).filter(|_| replace).collect();
-            Entry { key: Key::from(*key), value: value.map(Into::into), replaces }
+            Entry::new(Key::from(*key), value.map(Into::into), replaces)
         });
         let entries = entries.collect();
         let hlc = Hlc(self.checkpoint.hlc.0 + 1);
-        self.deliver(Arc::new(Op { dot, parents, deps: vec![], hlc, entries, trace: None, idempotency_key: None }))
+        self.deliver(Arc::new(Op {
+            dot,
+            parents,
+            deps: vec![],
+            hlc,
+            entries,
+            trace: None,
+            idempotency_key: None,
+            request: None,
+        }))
     }
 
     fn deliver(&mut self, op: Arc<Op>) -> Append {
@@ -63,8 +72,7 @@ impl Node {
         self.checkpoint.hlc = self.checkpoint.hlc.max(op.hlc);
         let states = op.entries.iter().map(|entry| {
             let siblings = self.states.entry(entry.key.clone()).or_default();
-            siblings.apply(op.dot, op.hlc, position, entry);
-            (entry.key.clone(), siblings.clone())
+            super::update(siblings, op.dot, op.hlc, position, entry)
         });
         let states = states.collect();
         self.checkpoint.totals = Totals::default();
@@ -102,7 +110,8 @@ type Content = Vec<(Dot, Hlc, String)>;
 
 fn content(keys: impl IntoIterator<Item = (impl AsRef<str>, Siblings)>) -> Vec<(String, Content)> {
     let of_key = |siblings: Siblings| {
-        let of_sibling = siblings.iter().map(|sibling| (sibling.dot, sibling.hlc, sibling.value.to_string()));
+        let of_sibling =
+            siblings.iter().map(|sibling| (sibling.dot, sibling.hlc, sibling.value.text().unwrap().into_owned()));
         let mut siblings: Vec<_> = of_sibling.collect();
         siblings.sort();
         siblings

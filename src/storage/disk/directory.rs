@@ -1,25 +1,30 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
-use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::STORE;
 use crate::format::FormatError;
 use crate::format::identity::{self, StoredIdentity};
-use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, files};
+use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, StoredVersions, files};
 
-/// The format of the directory: its files and their records.
-///
-/// Formats 1 and 2 were never released. Logs of format 3 were never trimmed, and its keys had one generation. Format 4
-/// had all values of a key in one record.
-pub(super) const FORMAT: u32 = 5;
-/// The oldest format that can be opened, which upgrades it to the newest.
+/// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
 pub(super) const OLDEST_FORMAT: u32 = 3;
+
+/// The least format of an open directory. The format rises only when the data needs it, so that older releases can open
+/// the directory until then.
+pub(super) const BASE_FORMAT: u32 = 4;
+
+/// Adds [out-of-line values](super::out_of_line).
+pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
+
+/// The newest format. Adds binary values, expiries and counters.
+pub(super) const EXTENDED_FORMAT: u32 = 6;
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -33,11 +38,11 @@ const IGNORED_NAMES: [&str; 3] = [LOCK, UNFINISHED_IDENTITY, "lost+found"];
 
 /// A directory that this process has locked.
 pub(super) struct LockedDirectory {
+    path: PathBuf,
+    /// The content of the identity file.
+    identity: Mutex<StoredIdentity>,
     /// Holds the lock while it is open.
-    pub(super) lock: Arc<File>,
-    pub(super) log: LogId,
-    /// The format that its identity names.
-    format: Cell<u32>,
+    _lock: File,
 }
 
 /// Locks the directory for this process, if it belongs to `identity`. An unused directory gets that identity.
@@ -46,14 +51,14 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
     check(path, identity)?;
     create_dir_durably(path).map_err(|error| io_error(path, error))?;
     let lock = lock(path)?;
-    let (log, format) = match check(path, identity)? {
+    let stored = match check(path, identity)? {
         Some(found) => {
             remove_restored(path).map_err(|error| io_error(path, error))?;
             found
         }
-        None => (begin(path, identity).map_err(|error| io_error(path, error))?, FORMAT),
+        None => begin(path, identity).map_err(|error| io_error(path, error))?,
     };
-    Ok(LockedDirectory { lock: Arc::new(lock), log, format: Cell::new(format) })
+    Ok(LockedDirectory { path: path.to_owned(), identity: Mutex::new(stored), _lock: lock })
 }
 
 /// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished
@@ -76,20 +81,57 @@ pub(super) fn remove_restored(path: &Path) -> io::Result<()> {
 }
 
 impl LockedDirectory {
-    /// Makes the identity name the newest format. Must be called before the first file is written that only this format
-    /// has.
-    pub(super) fn upgrade(&self, path: &Path, identity: &StoreIdentity) -> io::Result<()> {
-        let from = self.format.replace(FORMAT);
-        if from != FORMAT {
-            write_identity(path, identity, self.log)?;
-            tracing::info!(from, to = FORMAT, "upgraded the data directory to the newest format");
+    pub(super) fn log_id(&self) -> LogId {
+        LogId(self.identity().log)
+    }
+
+    pub(super) fn versions(&self) -> StoredVersions {
+        let StoredIdentity { format, began_empty, peer_versions, .. } = self.identity().clone();
+        StoredVersions { is_extended: format >= EXTENDED_FORMAT, began_empty, peers: peer_versions }
+    }
+
+    /// Raises the format to at least `to`. Must be called before anything is written that needs this format.
+    pub(super) fn raise_format(&self, to: u32) -> io::Result<()> {
+        let from = self.identity().format;
+        if from < to {
+            self.update(|identity| identity.format = identity.format.max(to))?;
+            tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
         }
         Ok(())
     }
+
+    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so they
+    /// never close the way back to the release that a directory came from.
+    pub(super) fn allow_out_of_line(&self) -> bool {
+        let StoredIdentity { format, began_empty, .. } = *self.identity();
+        format >= OUT_OF_LINE_FORMAT || (began_empty && self.raise_format(OUT_OF_LINE_FORMAT).is_ok())
+    }
+
+    pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
+        self.update(|identity| identity.peer_versions = peers)
+    }
+
+    pub(super) fn mark_as_restored(&self) -> io::Result<()> {
+        self.update(|identity| identity.began_empty = false)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
+        let mut identity = self.identity();
+        let mut changed = identity.clone();
+        change(&mut changed);
+        write_identity(&self.path, &changed)?;
+        *identity = changed;
+        Ok(())
+    }
+
+    fn identity(&self) -> MutexGuard<'_, StoredIdentity> {
+        // The value is only ever replaced as a whole.
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-/// Checks that the directory belongs to `identity`. Returns its log's id and its format, or `None` if it is unused.
-fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<(LogId, u32)>, OpenError> {
+/// Checks that the directory belongs to `identity`. Returns its identity file, or `None` if it is unused.
+fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>, OpenError> {
     let bytes = match fs::read(path.join(IDENTITY)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -97,22 +139,23 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<(LogId, u32)>, 
         }
         Err(error) => return Err(io_error(path, error)),
     };
-    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: FORMAT };
-    let StoredIdentity { format, cluster, node, log } = identity::decode(&bytes).map_err(|error| match error {
+    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: EXTENDED_FORMAT };
+    let stored = identity::decode(&bytes).map_err(|error| match error {
         FormatError::Version { found, .. } => newer(found.into()),
         other => OpenError::Damaged { path: path.to_owned(), problem: other.to_string() },
     })?;
-    if format > FORMAT {
+    let format = stored.format;
+    if format > EXTENDED_FORMAT {
         return Err(newer(format));
     }
     if format < OLDEST_FORMAT {
         return Err(OpenError::OldFormat { path: path.to_owned(), found: format, oldest: OLDEST_FORMAT });
     }
-    let found = StoreIdentity { cluster, node };
+    let found = StoreIdentity { cluster: stored.cluster.clone(), node: stored.node };
     if found != *identity {
         return Err(OpenError::OtherIdentity { path: path.to_owned(), found, expected: identity.clone() });
     }
-    Ok(Some((LogId(log), format)))
+    Ok(Some(stored))
 }
 
 /// Checks that a directory without an identity is unused.
@@ -151,17 +194,18 @@ fn lock(path: &Path) -> Result<File, OpenError> {
 }
 
 /// Writes the identity, with a new id for the log.
-fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<LogId> {
-    let log = LogId(getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?);
-    write_identity(path, identity, log)?;
-    Ok(log)
+fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
+    let log = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+    let StoreIdentity { cluster, node } = identity.clone();
+    let stored =
+        StoredIdentity { format: BASE_FORMAT, cluster, node, log, began_empty: true, peer_versions: BTreeMap::new() };
+    write_identity(path, &stored)?;
+    Ok(stored)
 }
 
 /// Writes the identity atomically.
-fn write_identity(path: &Path, identity: &StoreIdentity, LogId(log): LogId) -> io::Result<()> {
-    let StoreIdentity { cluster, node } = identity.clone();
-    let bytes = identity::encode(&StoredIdentity { format: FORMAT, cluster, node, log });
-    files::create(path, UNFINISHED_IDENTITY, &path.join(IDENTITY), &bytes).map(drop)
+fn write_identity(path: &Path, stored: &StoredIdentity) -> io::Result<()> {
+    files::create(path, UNFINISHED_IDENTITY, &path.join(IDENTITY), &identity::encode(stored)).map(drop)
 }
 
 /// Creates a directory and all missing ones above it, durably.

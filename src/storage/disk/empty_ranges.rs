@@ -92,14 +92,15 @@ impl EmptyRanges {
     }
 
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
-    pub(super) fn written<'k>(&self, position: u64, keys: impl Iterator<Item = &'k str>) {
+    pub(super) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         let mut state = self.lock();
         state.position = position;
         let RangeState { ranges, scans, .. } = &mut *state;
         if ranges.is_empty() && scans.is_empty() {
             return;
         }
-        for key in keys.map(str::as_bytes) {
+        for key in keys {
+            let key = key.as_ref();
             if let Some((_, range)) = ranges.range_mut::<[u8], _>(up_to(key)).next_back()
                 && range.end.as_slice() > key
             {

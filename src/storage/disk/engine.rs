@@ -4,7 +4,6 @@
 //! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
 //! checkpoint names that commit.
 
-use std::fs::File;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
@@ -21,7 +20,8 @@ use lsm_tree::{
 
 use super::DiskOptions;
 use super::compactor::Compactor;
-use super::conflicts::ConflictChanges;
+use super::directory::LockedDirectory;
+use super::indexes::IndexChanges;
 use super::read_versions::{ReadVersion, ReadVersions};
 use super::{record, tables};
 use crate::causality::Ancestry;
@@ -43,16 +43,15 @@ pub(super) struct Engine {
     /// The number of tombstones in the write buffer.
     tombstones: AtomicU64,
     damage: DamageTracker,
-    /// Locks the directory for as long as the engine lives. Snapshots can keep it longer than the store.
-    _lock: Arc<File>,
+    /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
+    pub(super) directory: Arc<LockedDirectory>,
 }
 
 #[derive(Default)]
 pub(super) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
-    /// Which of these keys have more than one sibling, or may have had.
-    pub(super) conflicts: ConflictChanges,
+    pub(super) indexes: IndexChanges,
     /// Other records; `None` removes one.
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
@@ -61,7 +60,7 @@ impl Engine {
     /// Opens the tree in a directory, or creates an empty one.
     pub(super) fn open(
         path: &Path,
-        lock: Arc<File>,
+        directory: Arc<LockedDirectory>,
         options: DiskOptions,
         damage: DamageTracker,
     ) -> Result<Self, StorageError> {
@@ -75,7 +74,7 @@ impl Engine {
         let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let (write_buffer_bytes, tombstones) = (options.write_buffer_bytes, AtomicU64::new(0));
-        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, tombstones, damage, _lock: lock })
+        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, tombstones, damage, directory })
     }
 
     /// The read version after the last write. Call only between writes.
@@ -86,11 +85,11 @@ impl Engine {
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
     /// Writes must not overlap. Returns whether the write buffer is full.
     pub(super) fn write(&self, changes: CommitChanges) -> bool {
-        let CommitChanges { states, conflicts, records } = changes;
+        let CommitChanges { states, indexes, records } = changes;
         let seqno = self.seqno.next();
         let mut buffered = 0;
         for (key, siblings) in states {
-            let record = self.record_of(key, siblings, &conflicts, seqno);
+            let record = self.record_of(key, siblings, &indexes, seqno);
             (_, buffered) = match record {
                 Some(record) => self.tree.insert(key, record, seqno),
                 None => {
@@ -99,7 +98,7 @@ impl Engine {
                 }
             };
         }
-        for (key, value) in conflicts.into_records().chain(records) {
+        for (key, value) in indexes.records().into_iter().chain(records) {
             (_, buffered) = match value {
                 Some(value) => self.tree.insert(key, value, seqno),
                 None => self.tree.remove(key, seqno),

@@ -4,7 +4,7 @@
 //! Promises: the files of a generation that the log does not name are removed after its last reader. If the process is
 //! killed before that, the next start removes them.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use super::DiskOptions;
+use super::directory::LockedDirectory;
 use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;
@@ -47,7 +48,7 @@ pub(super) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
 /// The directory of all generations, and what each needs.
 pub(super) struct Generations {
     pub(super) store: PathBuf,
-    pub(super) lock: Arc<File>,
+    pub(super) directory: Arc<LockedDirectory>,
     pub(super) options: DiskOptions,
     pub(super) removals: Arc<FileRemover>,
     pub(super) found: DamageCount,
@@ -74,7 +75,7 @@ impl Generations {
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
         let engine =
-            Some(Engine::open(&path, self.lock.clone(), self.options, DamageTracker::new(self.found.clone()))?);
+            Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), removals: self.removals.clone() })
     }
 

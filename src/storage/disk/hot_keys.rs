@@ -9,7 +9,7 @@ use crate::replica::{Key, Sibling, Siblings};
 
 /// The memory that an entry takes besides its text: a slot of the cache, allocations, fields of siblings.
 const ENTRY_BYTES: usize = 128;
-const SIBLING_BYTES: usize = 72;
+const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
 pub(super) struct HotKeyCache {
     cache: VersionedCache<Key, Siblings, StateWeighter>,
@@ -21,7 +21,7 @@ struct StateWeighter;
 
 impl Weighter<Key, VersionedEntry<Siblings>> for StateWeighter {
     fn weight(&self, key: &Key, state: &VersionedEntry<Siblings>) -> u64 {
-        let values = state.value.iter().map(|sibling| sibling.value.len() + SIBLING_BYTES);
+        let values = state.value.iter().map(|sibling| sibling.value.size() + SIBLING_BYTES);
         (ENTRY_BYTES + key.len() + values.sum::<usize>()) as u64
     }
 }
@@ -63,7 +63,7 @@ mod tests {
 
     fn written_at(position: u64) -> Siblings {
         let dot = Origin::new(NodeId(0), Incarnation(1)).dot(position);
-        Siblings::new(vec![Sibling { dot, hlc: Hlc(position), arrival: position, value: "v".into() }])
+        Siblings::new(vec![Sibling::new(dot, Hlc(position), position, "v".into())])
     }
 
     #[test]

@@ -15,13 +15,13 @@
 //! No other process may open the directory or change its files.
 
 mod compactor;
-mod conflicts;
 mod directory;
 mod directory_builder;
 mod empty_ranges;
 mod engine;
 mod generation;
 mod hot_keys;
+mod indexes;
 mod only_dots;
 mod out_of_line;
 mod read_versions;
@@ -39,16 +39,17 @@ pub use directory_builder::DirectoryBuilder;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 
-use self::conflicts::ConflictChanges;
+use self::directory::{BASE_FORMAT, EXTENDED_FORMAT, LockedDirectory};
 use self::engine::{CommitChanges, Engine};
 use self::generation::{FileRemover, Generations, KeyStore};
+use self::indexes::IndexChanges;
 use self::snapshot::DiskSnapshot;
 use self::state_transfer::{DiskStateBuilder, SharedParts};
 use super::damage::{Damage, DamageCount, DamageTracker};
@@ -56,11 +57,13 @@ use super::files;
 use super::oplog::{self, Appender, OpLog};
 use super::{
     BatchLimit, DiskSpace, Holds, LogHold, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, check_order,
+    StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
 };
-use crate::causality::{Ancestry, Dot, VersionVector};
+use crate::causality::{Ancestry, VersionVector};
 use crate::format::base::Base;
-use crate::replica::{Append, Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Siblings, Unreadable};
+use crate::replica::{
+    Append, Checkpoint, InstalledState, KeyStates, KeyUpdate, OpRange, Recovered, SiblingDots, Siblings, Unreadable,
+};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -145,26 +148,26 @@ impl DiskStorage {
         identity: &StoreIdentity,
         options: DiskOptions,
     ) -> Result<(Self, Recovered), OpenError> {
-        let claimed = directory::claim(path, identity)?;
-        let (lock, log_id) = (claimed.lock.clone(), claimed.log);
+        let claimed = Arc::new(directory::claim(path, identity)?);
+        let log_id = claimed.log_id();
         let store = path.join(STORE);
         if !store.try_exists().map_err(|error| directory::io_error(path, error))? {
-            claimed.upgrade(path, identity).map_err(|error| directory::io_error(path, error))?;
-            create(path, &lock, options).map_err(|error| directory::unusable(path, error))?;
+            claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
+            create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
             tracing::info!("there was no data yet: this node begins with an empty store");
         }
         let (removals, found) = (Arc::new(FileRemover::default()), DamageCount::default());
-        let generations = Generations { store: store.clone(), lock, options, removals, found };
+        let generations = Generations { store: store.clone(), directory: claimed.clone(), options, removals, found };
         let open = || {
             let (appender, log) =
                 oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
-            let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.upgrade(path, identity))?;
+            let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.raise_format(BASE_FORMAT))?;
             generations.remove_others(keys.generation.number).map_err(StorageError::Log)?;
             Ok((appender, log, Arc::new(keys), recovered))
         };
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
-        claimed.upgrade(path, identity).map_err(|error| directory::io_error(path, error))?;
+        claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
@@ -190,6 +193,9 @@ impl CommitState {
     fn write(&mut self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
         let Self { appender, keys, checkpoint: before, ancestry, floor, .. } = self;
         keys.engine().compactor.wait_for_room()?;
+        if appends.iter().any(|append| append.op.is_extended()) {
+            keys.engine().directory.raise_format(EXTENDED_FORMAT).map_err(StorageError::Log)?;
+        }
         let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
         // Readers don't see the changes before the next snapshot is published.
         if change(keys, appends, checkpoint) {
@@ -256,10 +262,12 @@ fn change(keys: &KeyStore, appends: &[Append], checkpoint: &Checkpoint) -> bool 
     // If several ops write a key, only its last state counts.
     let mut states: BTreeMap<&str, &Siblings> = BTreeMap::new();
     let mut records = Vec::new();
-    let mut conflicts = ConflictChanges::default();
+    let mut indexes = IndexChanges::default();
     for Append { op, states: after, .. } in appends {
-        op.entries.iter().zip(after).for_each(|(entry, (_, siblings))| conflicts.note(entry, siblings));
-        states.extend(after.iter().map(|(key, siblings)| (&**key, siblings)));
+        for KeyUpdate { key, before, siblings, .. } in after {
+            indexes.note(key, *before, siblings.summary());
+            states.insert(key, siblings);
+        }
         if !op.parents.is_empty() {
             records.push(record::ancestry(op.dot.origin, &op.parents));
         }
@@ -270,11 +278,12 @@ fn change(keys: &KeyStore, appends: &[Append], checkpoint: &Checkpoint) -> bool 
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);
-    keys.engine().write(CommitChanges { states: states.into_iter().collect(), conflicts, records })
+    keys.empty_ranges.written(checkpoint.position, indexes.removals());
+    keys.engine().write(CommitChanges { states: states.into_iter().collect(), indexes, records })
 }
 
 /// Creates an empty store under a temporary name first, so that a store under its final name is always complete.
-fn create(path: &Path, lock: &Arc<File>, options: DiskOptions) -> Result<(), StorageError> {
+fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> Result<(), StorageError> {
     let unfinished = path.join(UNFINISHED_STORE);
     let create = || {
         files::remove_dir(&unfinished)?;
@@ -282,7 +291,7 @@ fn create(path: &Path, lock: &Arc<File>, options: DiskOptions) -> Result<(), Sto
         oplog::create(&unfinished.join(LOG))
     };
     create().map_err(StorageError::Log)?;
-    drop(Engine::open(&unfinished.join(generation::KEYS), lock.clone(), options, DamageTracker::default())?);
+    drop(Engine::open(&unfinished.join(generation::KEYS), claimed.clone(), options, DamageTracker::default())?);
     let name = || {
         files::sync_all(&unfinished)?;
         fs::rename(&unfinished, path.join(STORE))?;
@@ -390,6 +399,14 @@ impl Storage for DiskStorage {
         Ok(installed)
     }
 
+    fn versions(&self) -> StoredVersions {
+        self.generations.directory.versions()
+    }
+
+    fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
+        self.generations.directory.store_peer_versions(peers).map_err(StorageError::Log)
+    }
+
     fn log_id(&self) -> LogId {
         self.log_id
     }
@@ -416,7 +433,7 @@ impl KeyStates for DiskStorage {
         Ok(self.shared.published.load().siblings_in_line(key)?)
     }
 
-    fn sibling_dots(&self, key: &str) -> Result<Vec<Dot>, Unreadable> {
+    fn sibling_dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
         Ok(self.shared.published.load().sibling_dots(key)?)
     }
 }

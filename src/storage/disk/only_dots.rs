@@ -1,6 +1,6 @@
-//! A [versioned cache](super::versioned_cache) for sibling dots: for keys with one value, the op that wrote it. A write
-//! that replaces the value need not know more. An entry takes a third of the memory of a hot key, so every key is
-//! cached that is written or looked up for a write.
+//! A [versioned cache](super::versioned_cache) for sibling dots: for keys with one value that never expires, the op
+//! that wrote it. A write that replaces the value need not know more. An entry takes a third of the memory of a hot
+//! key, so every such key is cached that is written or looked up for a write.
 //!
 //! Keys are identified by 128 bits of hashes with random seeds: among a billion keys, two collide with a probability of
 //! 10⁻²¹.
@@ -16,9 +16,9 @@ use crate::replica::Siblings;
 /// The memory of an entry: hash, position, dot, and its slot in the cache.
 const ENTRY_BYTES: u64 = 80;
 
-/// The op that wrote the value of a key, if the key has exactly one.
+/// The op that wrote the value of a key, if the key has exactly one and it never expires.
 pub(super) fn only(siblings: &Siblings) -> Option<Dot> {
-    siblings.latest().filter(|_| siblings.len() == 1).map(|sibling| sibling.dot)
+    siblings.latest().filter(|only| siblings.len() == 1 && only.expiry.end().is_none()).map(|sibling| sibling.dot)
 }
 
 pub(super) struct OnlyDotCache {
@@ -47,8 +47,7 @@ impl OnlyDotCache {
         self.cache.shard(shard).keep(hash, position, &dot);
     }
 
-    /// Updates the cache for a commit up to `position`, before that is visible. `None`: the key has no value, or
-    /// several.
+    /// Updates the cache for a commit up to `position`, before that is visible. `None`: the key has no [`only`] dot.
     pub(super) fn replace(&self, key: &str, position: u64, dot: Option<Dot>) {
         let (shard, hash) = self.hashes(key);
         self.cache.shard(shard).put(hash, position, dot);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use lsm_tree::{AbstractTree, SeqNo};
 
-use super::conflicts::ConflictChanges;
 use super::engine::Engine;
+use super::indexes::IndexChanges;
 use super::read_versions::ReadVersion;
 use super::record;
 use crate::causality::Dot;
@@ -21,8 +21,8 @@ const MIN_BYTES: usize = 512;
 /// The siblings whose values belong out of line.
 fn out_of_line(key: &str, siblings: &Siblings) -> BTreeSet<Dot> {
     // The key of a value's record contains the client's key, and the engine limits the length of keys.
-    let is_possible = siblings.len() > 1 && key.len() + record::VALUE_BYTES <= MAX_KEY_BYTES;
-    let is_wanted = |sibling: &&Sibling| !sibling.has_value() || (is_possible && sibling.value.len() >= MIN_BYTES);
+    let is_possible = siblings.value_count() > 1 && key.len() + record::VALUE_BYTES <= MAX_KEY_BYTES;
+    let is_wanted = |sibling: &&Sibling| !sibling.has_value() || (is_possible && sibling.value.size() >= MIN_BYTES);
     siblings.iter().filter(is_wanted).map(|sibling| sibling.dot).collect()
 }
 
@@ -33,19 +33,22 @@ impl Engine {
         &self,
         key: &str,
         siblings: &Siblings,
-        conflicts: &ConflictChanges,
+        indexes: &IndexChanges,
         seqno: SeqNo,
     ) -> Option<Vec<u8>> {
-        // Only keys with several siblings have values out of line.
-        if !conflicts.has(key) {
+        // Only keys with a conflict have values out of line.
+        if !indexes.has_conflict(key) {
             return (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
         }
-        let last = (siblings.len() == 1).then(|| self.whole(key, siblings, seqno).ok()).flatten();
+        let last = (siblings.value_count() == 1).then(|| self.whole(key, siblings, seqno).ok()).flatten();
         let siblings = last.as_ref().unwrap_or(siblings);
         let (before, after) = (self.stored_out_of_line(key, seqno), out_of_line(key, siblings));
+        if !after.is_empty() && !self.directory.allow_out_of_line() {
+            return Some(format::siblings::encode(siblings));
+        }
         for Sibling { dot, value, .. } in siblings.iter().filter(|sibling| sibling.has_value()) {
             if after.contains(dot) && !before.contains(dot) {
-                self.tree().insert(record::value(*dot, key), value.as_bytes(), seqno);
+                self.tree().insert(record::value(*dot, key), &*value.bytes(), seqno);
             }
         }
         for dot in before.difference(&after) {
@@ -74,7 +77,7 @@ impl Engine {
     fn value(&self, key: &str, dot: Dot, seqno: SeqNo) -> Result<Value, StorageError> {
         let bytes = self.get_before(&record::value(dot, key), seqno)?;
         let bytes = bytes.ok_or_else(|| damaged(key, format!("the value of {dot} is missing")))?;
-        std::str::from_utf8(&bytes).map(Value::from).map_err(|error| damaged(key, error))
+        Ok(Value::from_bytes(&bytes))
     }
 
     /// Decodes a key's record and loads its out-of-line values.

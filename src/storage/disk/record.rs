@@ -3,17 +3,24 @@
 //! A client's key is stored as its bytes, with its siblings. The keys of other records begin with a byte that UTF-8
 //! never has, so they come after all clients' keys.
 
+use xxhash_rust::xxh3::xxh3_128;
+
 use crate::causality::{Dot, Incarnation, NodeId, Origin};
 use crate::format;
+use crate::replica::Removal;
 use crate::storage::StorageError;
 
-/// Prefix of a client's key that has more than one sibling, in a record without content. All clients' keys come before
+/// Prefix of a client's key that has more than one value, in a record without content. All clients' keys come before
 /// it.
 pub(super) const CONFLICTS: &[u8] = &[0xfe];
 /// The key of the checkpoint.
 pub(super) const CHECKPOINT: &[u8] = b"\xffcheckpoint";
 /// Prefix of an origin, in big endian.
 pub(super) const ANCESTRY: &[u8] = b"\xffancestry/";
+
+/// Prefix of a writer, a time, and the hash of a client's key, all in big endian. The record contains the client's key,
+/// which may be too long for the engine's.
+const REMOVAL: &[u8] = b"\xffremoval/";
 
 /// Prefix of the op that wrote the value (node, incarnation and counter in big endian) and the client's key.
 const VALUE: &[u8] = b"\xffvalue/";
@@ -46,7 +53,18 @@ fn read_origin(bytes: &[u8]) -> Option<Origin> {
     Some(Origin::new(node, Incarnation(u64::from_be_bytes(incarnation.try_into().ok()?))))
 }
 
-/// The key of the record that says that a client's key has more than one sibling.
+/// The key of the record that says that a client's key has more than one value.
 pub(super) fn conflict(key: &str) -> Vec<u8> {
     [CONFLICTS, key.as_bytes()].concat()
+}
+
+/// The key of a client's key in the index of removals.
+pub(super) fn removal(removal: Removal, key: &str) -> Vec<u8> {
+    let mut record = removal_prefix(removal);
+    record.extend(xxh3_128(key.as_bytes()).to_be_bytes());
+    record
+}
+
+pub(super) fn removal_prefix(Removal { writer, at }: Removal) -> Vec<u8> {
+    [REMOVAL, &writer.0.to_be_bytes(), &at.0.to_be_bytes()].concat()
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::conflicts::ConflictChanges;
 use super::engine::{CommitChanges, Engine};
+use super::indexes::IndexChanges;
 use super::read_versions::ReadVersion;
 use super::record;
 use crate::replica::{Entry, Key, Op, Siblings};
@@ -16,14 +16,14 @@ pub(super) struct ReplayedChanges<'a> {
     version: ReadVersion,
     states: BTreeMap<Key, Siblings>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    conflicts: ConflictChanges,
+    indexes: IndexChanges,
     ops: usize,
 }
 
 impl<'a> ReplayedChanges<'a> {
     pub(super) fn new(engine: &'a Engine) -> Self {
-        let (states, records, conflicts) = (BTreeMap::new(), Vec::new(), ConflictChanges::default());
-        Self { engine, version: engine.now(), states, records, conflicts, ops: 0 }
+        let (states, records, indexes) = (BTreeMap::new(), Vec::new(), IndexChanges::default());
+        Self { engine, version: engine.now(), states, records, indexes, ops: 0 }
     }
 
     /// The number of ops that are not written yet.
@@ -38,8 +38,9 @@ impl<'a> ReplayedChanges<'a> {
                 Some(siblings) => siblings,
                 None => self.engine.siblings_in_line(&self.version, &entry.key)?,
             };
+            let before = siblings.summary();
             apply(entry, &mut siblings);
-            self.conflicts.note(entry, &siblings);
+            self.indexes.note(&entry.key, before, siblings.summary());
             self.states.insert(entry.key.clone(), siblings);
         }
         if !op.parents.is_empty() {
@@ -54,8 +55,8 @@ impl<'a> ReplayedChanges<'a> {
         self.engine.compactor.wait_for_room()?;
         let states = std::mem::take(&mut self.states);
         let states = states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
-        let (conflicts, records) = (std::mem::take(&mut self.conflicts), std::mem::take(&mut self.records));
-        let is_full = self.engine.write(CommitChanges { states, conflicts, records });
+        let (indexes, records) = (std::mem::take(&mut self.indexes), std::mem::take(&mut self.records));
+        let is_full = self.engine.write(CommitChanges { states, indexes, records });
         (self.version, self.ops) = (self.engine.now(), 0);
         Ok(is_full)
     }

@@ -8,11 +8,11 @@ use lsm_tree::{UserKey, UserValue};
 
 use super::generation::KeyStore;
 use super::read_versions::ReadVersion;
-use super::record;
-use crate::causality::{Dot, VersionVector};
+use super::{only_dots, record};
+use crate::causality::{VersionVector, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
-use crate::replica::{Checkpoint, Key, Siblings};
+use crate::replica::{Checkpoint, Key, KeySummary, Removal, SiblingDots, Siblings};
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
 
 pub(super) struct DiskSnapshot {
@@ -33,15 +33,15 @@ impl DiskSnapshot {
     }
 
     /// The dots of a key's siblings.
-    pub(super) fn sibling_dots(&self, key: &str) -> Result<Vec<Dot>, StorageError> {
+    pub(super) fn sibling_dots(&self, key: &str) -> Result<SiblingDots, StorageError> {
         if let Some(dot) = self.keys.only_dots.get(key, self.position) {
-            return Ok(vec![dot]);
+            return Ok(SiblingDots { dots: vec![dot], summary: KeySummary { values: 1, removal: None } });
         }
-        let dots: Vec<Dot> = self.siblings_in_line(key)?.dots().collect();
-        if let [dot] = dots[..] {
+        let siblings = self.siblings_in_line(key)?;
+        if let Some(dot) = only_dots::only(&siblings) {
             self.keys.only_dots.keep(key, self.position, dot);
         }
-        Ok(dots)
+        Ok(SiblingDots::from(&siblings))
     }
 
     /// All keys after `after`, with their siblings.
@@ -103,11 +103,10 @@ impl DiskSnapshot {
         RecordRange::of(kind, prefix, after).map(range).into_iter().flatten()
     }
 
-    /// The records of clients' keys. Skips ranges that are known to hold only tombstones.
+    /// The records of a range. Skips parts that are known to hold only tombstones.
     fn listed(
         &self,
-        prefix: &str,
-        after: Option<&str>,
+        wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
         let range = |RecordRange { mut first, excludes_first, end }: RecordRange| {
             if excludes_first {
@@ -125,7 +124,7 @@ impl DiskSnapshot {
             }
             next.into_iter().chain(records)
         };
-        RecordRange::of(&[], prefix, after).map(range).into_iter().flatten()
+        wanted.map(range).into_iter().flatten()
     }
 }
 
@@ -173,7 +172,7 @@ impl Snapshot for DiskSnapshot {
 
     fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
         let mut keys = Vec::new();
-        for record in self.listed(prefix, after).take(limit) {
+        for record in self.listed(RecordRange::of(&[], prefix, after)).take(limit) {
             let (key, value) = record?;
             let (key, siblings) = decode(&self.keys, &self.version, &key, &value)?;
             keys.push((key.to_owned(), siblings));
@@ -198,6 +197,13 @@ impl Snapshot for DiskSnapshot {
         }
         chunk.is_last = true;
         Ok(chunk)
+    }
+
+    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
+        let bound = |at_ms| record::removal_prefix(Removal { at: WallMs(at_ms), ..through });
+        let due = RecordRange { first: bound(0), excludes_first: false, end: bound(through.at.0.saturating_add(1)) };
+        let records = self.listed(Some(due)).take(limit);
+        records.map(|record| self.keys.engine().track_damage(text(&record?.1).map(Key::from))).collect()
     }
 
     fn conflicts(

@@ -10,15 +10,16 @@ use std::sync::{Arc, MutexGuard};
 use arc_swap::ArcSwap;
 
 use super::CommitState;
-use super::conflicts::ConflictChanges;
+use super::directory::EXTENDED_FORMAT;
 use super::engine::{CommitChanges, Engine};
 use super::generation::{Generation, Generations};
+use super::indexes::IndexChanges;
 use super::record;
 use super::replayed::ReplayedChanges;
 use super::snapshot::DiskSnapshot;
 use crate::causality::VersionVector;
 use crate::format;
-use crate::replica::{Checkpoint, IncomingState, InstalledState, Key, Siblings};
+use crate::replica::{Checkpoint, IncomingState, InstalledState, Key, KeySummary, Siblings};
 use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StateBuilder, StorageError, StoredOp};
 
@@ -141,6 +142,9 @@ impl StateBuilder for DiskStateBuilder {
     fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) -> Result<(), StorageError> {
         self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
+        if keys.iter().any(|(_, siblings)| siblings.is_extended()) {
+            self.generation.engine().directory.raise_format(EXTENDED_FORMAT).map_err(StorageError::Log)?;
+        }
         let is_behind = |key: &str| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.keys_after(self.incoming.through())).into_iter().flatten();
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
@@ -173,11 +177,11 @@ impl PendingKeys<'_> {
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
-        let mut conflicts = ConflictChanges::default();
-        self.states.iter().for_each(|(key, siblings)| conflicts.note_new(key, siblings));
+        let mut indexes = IndexChanges::default();
+        self.states.iter().for_each(|(key, siblings)| indexes.note(key, KeySummary::default(), siblings.summary()));
         let states = self.states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         self.engine.compactor.wait_for_room()?;
-        let is_full = self.engine.write(CommitChanges { states, conflicts, ..CommitChanges::default() });
+        let is_full = self.engine.write(CommitChanges { states, indexes, ..CommitChanges::default() });
         self.states.clear();
         seal_if_full(self.engine, is_full)
     }

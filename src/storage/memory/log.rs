@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use crate::causality::{Dot, Origin};
-use crate::format;
+
 use crate::replica::{Append, Checkpoint, OpRange};
 use crate::storage::{LogRun, LogSize, StoredOp};
 
@@ -23,8 +23,8 @@ impl MemoryLog {
     pub(super) fn append(&mut self, appends: &[Append], checkpoint: &Checkpoint) {
         self.closed.extend(self.open.take());
         let mut bytes = 0;
-        for Append { position, op, .. } in appends {
-            let stored = StoredOp { position: *position, dot: op.dot, bytes: format::op::encode(op).into() };
+        for append @ Append { position, op, .. } in appends {
+            let stored = StoredOp::from(append);
             bytes += stored.bytes.len() as u64;
             if self.last(op.dot.origin).is_some_and(|last| last + 1 < op.dot.counter) {
                 // A state transfer brought the ops in between, so the ones before them are of no use any more.

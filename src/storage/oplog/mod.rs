@@ -33,8 +33,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
-use bytes::Bytes;
-
 use self::index::{LogIndex, LogPlace};
 pub(super) use self::opening::open;
 pub(super) use self::record::CommitRecord;
@@ -44,8 +42,8 @@ use self::tail::LogTail;
 use super::damage::DamageCount;
 use super::{LogSize, StorageError, StoredOp};
 use crate::causality::{Dot, Hlc, VersionVector};
+use crate::format::FormatError;
 use crate::format::base::Base;
-use crate::format::{self, FormatError};
 use crate::replica::{Append, Checkpoint};
 
 /// How far files are filled with zeros ahead of the last commit.
@@ -126,7 +124,7 @@ impl OpLog {
             loop {
                 let offset = walk.offset();
                 match walk.step().map_err(StorageError::Log)? {
-                    RecordStep::Record(_, LogRecord::Op { position, bytes }) if position > after => {
+                    RecordStep::Record(_, LogRecord::Op { position, bytes, .. }) if position > after => {
                         to.op(position, bytes)?
                     }
                     RecordStep::Record(_, LogRecord::Commit(commit)) if commit.position > after => to.end(&commit)?,
@@ -259,11 +257,10 @@ impl Appender {
         let salt = self.segment.salt;
         self.buffer.clear();
         let mut ops = Vec::with_capacity(appends.len());
-        for Append { position, op, .. } in appends {
-            let bytes = Bytes::from(format::op::encode(op));
+        for op in appends.iter().map(StoredOp::from) {
             let place = LogPlace { segment: self.segment.first, offset: self.end + self.buffer.len() as u64 };
-            record::write_op(&mut self.buffer, salt, *position, &bytes);
-            ops.push((StoredOp { position: *position, dot: op.dot, bytes }, place));
+            record::write_op(&mut self.buffer, salt, &op);
+            ops.push((op, place));
         }
         let Checkpoint { position, hlc, totals, .. } = *checkpoint;
         record::write_commit(&mut self.buffer, salt, &CommitRecord { start: self.end, position, hlc, totals });

@@ -115,7 +115,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
     let mut open = Vec::new();
     loop {
         match walk.step().map_err(StorageError::Log)? {
-            RecordStep::Record(offset, LogRecord::Op { position, bytes }) => {
+            RecordStep::Record(offset, LogRecord::Op { position, bytes, .. }) => {
                 if position != scan.next + open.len() as u64 {
                     return Err(broken(segment, offset));
                 }

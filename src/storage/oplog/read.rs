@@ -9,7 +9,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::index::{self, LogPlace, OpMark};
-use super::record::LogRecord;
+use super::record::{self, LogRecord, SumBytes};
 use super::segment::{RecordStep, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
 use crate::causality::{Dot, Origin};
@@ -68,10 +68,10 @@ impl OpLog {
         loop {
             match scan.step()? {
                 ScanStep::Op { position: found, .. } if found <= position => {}
-                ScanStep::Op { position, dot, bytes } => {
+                ScanStep::Op { position, dot, bytes, sums } => {
                     // The ops in between may have been trimmed meanwhile.
                     let goes_on = batch.ops.last().is_none_or(|last| last.position + 1 == position);
-                    if !goes_on || !batch.add(StoredOp { position, dot, bytes: Bytes::copy_from_slice(bytes) }) {
+                    if !goes_on || !batch.add(stored(position, dot, bytes, sums)) {
                         return Ok(batch.ops);
                     }
                 }
@@ -123,8 +123,8 @@ impl OpLog {
                 let Some(walk) = self.walk_to_first(&mut wanted, batch) else { return Ok(()) };
                 scan.skip_to(walk);
             }
-            let (position, dot, bytes) = match scan.step()? {
-                ScanStep::Op { position, dot, bytes } => (position, dot, bytes),
+            let (position, dot, bytes, sums) = match scan.step()? {
+                ScanStep::Op { position, dot, bytes, sums } => (position, dot, bytes, sums),
                 ScanStep::Other => continue,
                 ScanStep::End => return self.scan_again(wanted, batch, missing),
             };
@@ -133,7 +133,7 @@ impl OpLog {
                 let missing = dot.origin.dot(range.first);
                 return self.scan_again(wanted, batch, missing);
             }
-            if !batch.add(StoredOp { position, dot, bytes: Bytes::copy_from_slice(bytes) }) {
+            if !batch.add(stored(position, dot, bytes, sums)) {
                 return Ok(());
             }
             range.first += 1;
@@ -223,7 +223,7 @@ struct LogScan<'a> {
 }
 
 enum ScanStep<'s> {
-    Op { position: u64, dot: Dot, bytes: &'s [u8] },
+    Op { position: u64, dot: Dot, bytes: &'s [u8], sums: &'s [SumBytes] },
     Other,
     End,
 }
@@ -247,9 +247,9 @@ impl LogScan<'_> {
         }
         let log = self.log;
         match self.walk.step() {
-            Ok(RecordStep::Record(_, LogRecord::Op { position, bytes })) => {
+            Ok(RecordStep::Record(_, LogRecord::Op { position, bytes, sums })) => {
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
-                Ok(ScanStep::Op { position, dot, bytes })
+                Ok(ScanStep::Op { position, dot, bytes, sums })
             }
             Ok(RecordStep::Record(..) | RecordStep::End) => Ok(ScanStep::Other),
             Ok(RecordStep::Broken) => {
@@ -264,6 +264,10 @@ impl LogScan<'_> {
             Err(error) => Err(StorageError::Log(error)),
         }
     }
+}
+
+fn stored(position: u64, dot: Dot, bytes: &[u8], sums: &[SumBytes]) -> StoredOp {
+    StoredOp { position, dot, bytes: Bytes::copy_from_slice(bytes), sums: sums.iter().map(record::read_sum).collect() }
 }
 
 fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) {

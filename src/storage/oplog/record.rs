@@ -6,12 +6,17 @@
 
 use crate::causality::Hlc;
 use crate::replica::Totals;
+use crate::storage::{EntrySum, StoredOp};
 
 /// The bytes of length and checksum.
 pub(super) const HEADER_BYTES: usize = 8;
 const OP: u8 = 1;
 const COMMIT: u8 = 2;
 const BASE: u8 = 3;
+const OP_WITH_SUMS: u8 = 4;
+
+/// The index of an entry, and its sum.
+pub(super) type SumBytes = [u8; 4 + 16];
 const COMMIT_BYTES: usize = 1 + 6 * 8;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -21,6 +26,7 @@ pub(super) enum LogRecord<'a> {
         position: u64,
         /// `format::op` bytes.
         bytes: &'a [u8],
+        sums: &'a [SumBytes],
     },
     /// Ends a commit, which has the ops since the last such record. Without it, they don't count.
     Commit(CommitRecord),
@@ -40,12 +46,23 @@ pub(in crate::storage) struct CommitRecord {
     pub(in crate::storage) totals: Totals,
 }
 
-pub(super) fn write_op(buffer: &mut Vec<u8>, salt: u32, position: u64, op: &[u8]) {
+pub(super) fn write_op(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
     write(buffer, salt, |buffer| {
-        buffer.push(OP);
-        buffer.extend_from_slice(&position.to_le_bytes());
-        buffer.extend_from_slice(op);
+        buffer.push(if op.sums.is_empty() { OP } else { OP_WITH_SUMS });
+        buffer.extend_from_slice(&op.position.to_le_bytes());
+        if !op.sums.is_empty() {
+            buffer.extend_from_slice(&(op.sums.len() as u32).to_le_bytes());
+        }
+        for EntrySum { entry, sum } in &op.sums {
+            buffer.extend_from_slice(&entry.to_le_bytes());
+            buffer.extend_from_slice(&sum.to_le_bytes());
+        }
+        buffer.extend_from_slice(&op.bytes);
     });
+}
+
+pub(super) fn read_sum(&[e0, e1, e2, e3, sum @ ..]: &SumBytes) -> EntrySum {
+    EntrySum { entry: u32::from_le_bytes([e0, e1, e2, e3]), sum: i128::from_le_bytes(sum) }
 }
 
 pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
@@ -96,7 +113,13 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
     match *kind {
         OP => {
             let (position, bytes) = payload.split_first_chunk()?;
-            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes })
+            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes, sums: &[] })
+        }
+        OP_WITH_SUMS => {
+            let (position, rest) = payload.split_first_chunk()?;
+            let (count, rest) = rest.split_first_chunk()?;
+            let sums: &[SumBytes] = rest.as_chunks().0.get(..u32::from_le_bytes(*count) as usize)?;
+            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes: &rest[size_of_val(sums)..], sums })
         }
         BASE => Some(LogRecord::Base(payload)),
         COMMIT => {

@@ -6,7 +6,11 @@ use crate::causality::{Dot, Origin};
 use crate::storage::StoredOp;
 
 /// The memory that an op takes besides its bytes.
-const OP_BYTES: usize = 96;
+const OP_BYTES: usize = 120;
+
+fn memory_of(op: &StoredOp) -> usize {
+    OP_BYTES + op.bytes.len() + size_of_val(op.sums.as_slice())
+}
 
 #[derive(Debug)]
 pub(super) struct LogTail {
@@ -37,13 +41,13 @@ impl LogTail {
     }
 
     pub(super) fn push(&mut self, op: StoredOp) {
-        self.bytes += op.bytes.len() + OP_BYTES;
+        self.bytes += memory_of(&op);
         let new = || OriginTail { first: op.dot.counter, positions: VecDeque::new() };
         self.origins.entry(op.dot.origin).or_insert_with(new).positions.push_back(op.position);
         self.ops.push_back(op);
         while self.bytes > self.max_bytes {
             let Some(oldest) = self.ops.pop_front() else { return };
-            self.bytes -= oldest.bytes.len() + OP_BYTES;
+            self.bytes -= memory_of(&oldest);
             let Some(of_origin) = self.origins.get_mut(&oldest.dot.origin) else { return };
             of_origin.positions.pop_front();
             of_origin.first += 1;

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::causality::{Hlc, Origin};
+use crate::format;
 use crate::replica::{Entry, Op, OpRange};
 use crate::storage::BatchLimit;
 use crate::storage::conformance::{ALL, origin, range};
@@ -50,13 +51,22 @@ impl Subject {
         for (origin, bytes) in ops {
             let counter = self.counters.entry(*origin).or_default();
             *counter += 1;
-            let entry = Entry { key: "k".into(), value: Some("v".repeat(*bytes).into()), replaces: vec![] };
+            let entry = Entry::new("k".into(), Some("v".repeat(*bytes).into()), vec![]);
             let (dot, hlc, entries) = (origin.dot(*counter), self.checkpoint.hlc, vec![entry]);
-            let op = Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None };
+            let op = Op {
+                dot,
+                parents: vec![],
+                deps: vec![],
+                hlc,
+                entries,
+                trace: None,
+                idempotency_key: None,
+                request: None,
+            };
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;
             self.checkpoint.vector.raise(dot);
-            self.all.push(StoredOp { position, dot, bytes: format::op::encode(&op).into() });
+            self.all.push(StoredOp { position, dot, bytes: format::op::encode(&op).into(), sums: Vec::new() });
             appends.push(Append { position, op: Arc::new(op), states: vec![] });
         }
         appends

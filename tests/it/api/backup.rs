@@ -57,7 +57,7 @@ async fn it_is_of_the_instant_at_which_it_was_asked_for() {
     assert_eq!(keys.len(), 60);
     for (number, (key, siblings)) in keys.iter().enumerate() {
         assert_eq!(**key, format!("key{number:02}"));
-        assert!(siblings.len() == 1 && siblings.iter().all(|sibling| sibling.value.len() == 512 << 10), "{key}");
+        assert!(siblings.len() == 1 && siblings.iter().all(|sibling| sibling.value.size() == 512 << 10), "{key}");
     }
 
     let reply = node.request(Method::HEAD, "/backup").send().await.unwrap();

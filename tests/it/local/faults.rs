@@ -1,14 +1,15 @@
 //! A store whose faults a test can switch on. A real disk can't be made to fail that way.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use causeway::causality::VersionVector;
-use causeway::replica::{Append, Checkpoint, InstalledState, KeyStates, OpRange, Siblings, Unreadable};
+use causeway::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Removal, Siblings, Unreadable};
 use causeway::storage::{
     BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp,
+    StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
 };
 
 pub(crate) struct Faulty {
@@ -114,6 +115,14 @@ impl Storage for Faulty {
         self.inner.install(fill)
     }
 
+    fn versions(&self) -> StoredVersions {
+        self.inner.versions()
+    }
+
+    fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
+        self.inner.store_peer_versions(peers)
+    }
+
     fn log_id(&self) -> LogId {
         self.inner.log_id()
     }
@@ -153,6 +162,10 @@ impl Snapshot for UnreadableSnapshot {
 
     fn chunk(&self, _: Option<&str>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
+    }
+
+    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
+        self.0.removals(through, limit)
     }
 
     fn conflicts(&self, prefix: &str, _: Option<&str>, _: usize) -> Result<Vec<(String, Siblings)>, StorageError> {

@@ -37,15 +37,16 @@ pub(super) fn op() -> Op {
         deps: vec![dot(1, 0x1111_2222_3333_4444, 7), dot(2, 0x5555_6666_7777_8888, 1_000_000)],
         hlc: Hlc(0x0197_1234_5678_0003),
         entries: vec![
-            Entry {
-                key: "grün".into(),
-                value: Some("Wert".into()),
-                replaces: vec![dot(1, 0x1111_2222_3333_4444, 6), dot(0, 0xaaaa_0000_0000_0001, 2)],
-            },
-            Entry { key: "gone".into(), value: None, replaces: vec![] },
+            Entry::new(
+                "grün".into(),
+                Some("Wert".into()),
+                vec![dot(1, 0x1111_2222_3333_4444, 6), dot(0, 0xaaaa_0000_0000_0001, 2)],
+            ),
+            Entry::new("gone".into(), None, vec![]),
         ],
         trace: Some(TraceContext { trace_id: *b"0123456789abcdef", span_id: *b"spanspan", flags: 1 }),
         idempotency_key: Some("order-4711".into()),
+        request: None,
     }
 }
 
@@ -56,9 +57,10 @@ pub(super) fn plain_op() -> Op {
         parents: vec![],
         deps: vec![],
         hlc: Hlc(0x0197_1234_5678_0000),
-        entries: vec![Entry { key: "k".into(), value: Some("".into()), replaces: vec![] }],
+        entries: vec![Entry::new("k".into(), Some("".into()), vec![])],
         trace: None,
         idempotency_key: None,
+        request: None,
     }
 }
 
@@ -67,7 +69,7 @@ pub(super) fn vector() -> VersionVector {
 }
 
 pub(super) fn siblings() -> Siblings {
-    let sibling = |dot, arrival, value: &str| Sibling { dot, hlc: Hlc(99), arrival, value: value.into() };
+    let sibling = |dot, arrival, value: &str| Sibling::new(dot, Hlc(99), arrival, value.into());
     Siblings::new(vec![
         sibling(dot(0, 0xc0ff_ee00_c0ff_ee00, 1), 41, "eins"),
         sibling(dot(1, 0x1111_2222_3333_4444, 7), 42, ""),
@@ -94,7 +96,14 @@ pub(super) fn base() -> Base {
 }
 
 pub(super) fn identity() -> StoredIdentity {
-    StoredIdentity { format: 1, cluster: "causeway".to_owned(), node: NodeId(7), log: 0x1065_1065_1065_1065 }
+    StoredIdentity {
+        format: 1,
+        cluster: "causeway".to_owned(),
+        node: NodeId(7),
+        log: 0x1065_1065_1065_1065,
+        began_empty: false,
+        peer_versions: Default::default(),
+    }
 }
 
 fn statement(node: u32) -> Statement {
@@ -105,6 +114,7 @@ fn statement(node: u32) -> Statement {
         vector: vector(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     }
 }
 

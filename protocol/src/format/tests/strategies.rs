@@ -14,8 +14,8 @@ use crate::format::backup::BackupHead;
 use crate::format::base::Base;
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
-    Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
-    TraceContext,
+    Checkpoint, Echo, Entry, Expiry, Key, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling, Siblings,
+    Statement, Totals, TraceContext, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -44,9 +44,23 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
     any::<String>().prop_map(Into::into)
 }
 
-fn any_entries() -> impl Strategy<Value = BTreeMap<String, (Option<Arc<str>>, Vec<Dot>)>> {
-    let replaces = btree_set(any_dot(), 0..4).prop_map(|dots| dots.into_iter().collect());
-    btree_map("\\PC{1,20}", (option::of(any_text()), replaces), 1..5)
+fn any_value() -> impl Strategy<Value = Value> {
+    let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
+    prop_oneof![6 => any_text().prop_map(Value::Text), 1 => bytes, 1 => any::<i128>().prop_map(Value::Counter)]
+}
+
+fn any_expiry() -> impl Strategy<Value = Expiry> {
+    let set = (1_u64.., any::<[u64; 2]>()).prop_map(|(stamp, [at, ttl_ms])| Expiry {
+        stamp: Hlc(stamp),
+        at: WallMs(at),
+        ttl_ms,
+    });
+    prop_oneof![4 => Just(Expiry::UNSET), 1 => set]
+}
+
+fn any_entries() -> impl Strategy<Value = BTreeMap<String, (Option<Value>, Vec<Dot>, Expiry)>> {
+    let dots = btree_set(any_dot(), 0..4).prop_map(|dots| dots.into_iter().collect());
+    btree_map("\\PC{1,20}", (option::of(any_value()), dots, any_expiry()), 1..5)
 }
 
 fn any_trace() -> impl Strategy<Value = TraceContext> {
@@ -61,17 +75,23 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
         let parents = parents.into_iter().map(|(life, counter)| origin(own.node.0, life).dot(counter));
         let parents = parents.filter(|parent| dot.counter == 1 && parent.origin != own).collect();
         let deps = deps.into_iter().filter(|dep| dep.origin != own).collect();
-        let entries = entries.into_iter().map(|(key, (value, mut replaces))| {
+        let entries = entries.into_iter().map(|(key, (value, mut replaces, expiry))| {
             replaces.retain(|replaced| *replaced != dot);
-            Entry { key: key.into(), value, replaces }
+            let kept = if value.is_some() { replaces.len() / 2 } else { 0 };
+            let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
+            Entry { key: key.into(), value, replaces, expiry, touches }
         });
-        Op { dot, parents, deps, hlc: Hlc(hlc), entries: entries.collect(), trace, idempotency_key }
+        let op =
+            Op { dot, parents, deps, hlc: Hlc(hlc), entries: entries.collect(), trace, idempotency_key, request: None };
+        let sums = op.entries.iter().filter_map(|entry| entry.value.as_ref()?.counter()).collect();
+        let is_recorded = op.is_extended() && op.idempotency_key.is_some();
+        Op { request: is_recorded.then(|| Box::new(RequestRecord { hash: hlc.into(), sums })), ..op }
     })
 }
 
 pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
-    btree_map(any_dot(), (any::<u64>(), any::<u64>(), any_text()), 1..5).prop_map(|siblings| {
-        let sibling = |(dot, (hlc, arrival, value))| Sibling { dot, hlc: Hlc(hlc), arrival, value };
+    btree_map(any_dot(), (any::<u64>(), any::<u64>(), any_value(), any_expiry()), 1..5).prop_map(|siblings| {
+        let sibling = |(dot, (hlc, arrival, value, expiry))| Sibling { dot, hlc: Hlc(hlc), arrival, value, expiry };
         Siblings::new(siblings.into_iter().map(sibling).collect())
     })
 }
@@ -92,14 +112,15 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
 }
 
 fn any_statement() -> impl Strategy<Value = Statement> {
-    let said = (any::<(u32, u64, u64, bool)>(), any_vector(), any_protocol());
-    said.prop_map(|((node, boot, number, wants_state), vector, protocol)| Statement {
+    let said = (any::<(u32, u64, u64, bool, Option<u64>)>(), any_vector(), any_protocol());
+    said.prop_map(|((node, boot, number, wants_state, clock), vector, protocol)| Statement {
         node: NodeId(node),
         boot,
         number,
         vector,
         protocol,
         wants_state,
+        clock: clock.map(WallMs),
     })
 }
 

@@ -147,7 +147,7 @@ impl IncomingState {
             let Some((key, _)) = mine.or(other) else { break };
             let peer_hlc = other.into_iter().flat_map(|(_, siblings)| siblings.iter().map(|sibling| sibling.hlc)).max();
             self.peer_hlc = self.peer_hlc.max(peer_hlc.unwrap_or(Hlc(0)));
-            self.totals.add(merged.len());
+            self.totals.add(merged.value_count());
             if !merged.is_empty() {
                 emit(key.clone(), merged)?;
             }
@@ -169,9 +169,9 @@ impl IncomingState {
     /// Applies an entry of an op from this node's log, unless the merged state already includes the op.
     pub fn apply(&mut self, position: u64, op: &Op, entry: &Entry, siblings: &mut Siblings) {
         if !self.merge.covers(op.dot) {
-            self.totals.remove(siblings.len());
+            self.totals.remove(siblings.value_count());
             siblings.apply(op.dot, op.hlc, position, entry);
-            self.totals.add(siblings.len());
+            self.totals.add(siblings.value_count());
         }
         // In both cases the sibling arrived here at this position: before all that came with the state.
         siblings.arrived(op.dot, position);
@@ -231,7 +231,7 @@ mod tests {
         let theirs = VersionVector::from_iter([dot]);
         let peer = PeerState { vector: theirs.clone(), ancestry: Ancestry::new() };
         let mut incoming = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);
-        let held = Siblings::new(vec![Sibling { dot, hlc, arrival: 9, value: "v".into() }]);
+        let held = Siblings::new(vec![Sibling::new(dot, hlc, 9, "v".into())]);
         let none = std::iter::empty::<Result<(Key, Siblings), InvalidState>>();
         let mut merged = Vec::new();
         let keep = |key, siblings| {
@@ -240,9 +240,9 @@ mod tests {
         };
         incoming.merge(none, vec![(key.clone(), held)], None, keep).expect("what is merged is whole");
         let (_, mut siblings) = merged.pop().expect("it was merged");
-        let entry = Entry { key, value: Some("v".into()), replaces: Vec::new() };
+        let entry = Entry::new(key, Some("v".into()), Vec::new());
         let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
-        let op = Op { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None };
+        let op = Op { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None, request: None };
         incoming.apply(4, &op, &entry, &mut siblings);
         incoming.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();

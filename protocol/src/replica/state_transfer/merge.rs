@@ -2,7 +2,7 @@
 //!
 //! The rule is that of dotted version vector sets. A sibling stays if both states have it, or if the other state's
 //! version vector does not cover it. (If a state's vector covers a sibling that this state lacks, a later write has
-//! replaced the sibling.)
+//! replaced the sibling.) If both have it, the greater expiry wins.
 //!
 //! Siblings that this node held keep their place in its order of arrival. The peer's siblings keep their order, too,
 //! but must come after all ops that arrive during the transfer. The number of these ops is not known in advance. So the
@@ -53,7 +53,11 @@ impl StateMerge {
     /// Returns the merged siblings of one key.
     pub fn merge(&self, own: &Siblings, theirs: &Siblings) -> Siblings {
         let has = |siblings: &Siblings, wanted: &Sibling| siblings.iter().any(|sibling| sibling.dot == wanted.dot);
-        let kept = own.iter().filter(|sibling| has(theirs, sibling) || !self.theirs.covers(sibling.dot)).cloned();
+        let kept = own.iter().filter(|sibling| has(theirs, sibling) || !self.theirs.covers(sibling.dot));
+        let kept = kept.map(|sibling| {
+            let other = theirs.iter().find(|other| other.dot == sibling.dot).unwrap_or(sibling);
+            Sibling { expiry: sibling.expiry.max(other.expiry), ..sibling.clone() }
+        });
         let added = theirs.iter().filter(|sibling| !has(own, sibling) && !self.own.covers(sibling.dot));
         let arrivals = self.arrival..self.position();
         let added = added.zip(arrivals).map(|(sibling, arrival)| Sibling { arrival, ..sibling.clone() });

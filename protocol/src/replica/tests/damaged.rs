@@ -33,7 +33,7 @@ fn a_peer_that_wants_a_state_gets_it_though_it_lacks_nothing_and_until_it_does_n
     assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
     // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
     assert!(sent(&single.feed(answered(3, false, true))).is_none());
-    let write = Write { entries: vec![("k".into(), None)], replaces: Replaces::Held, trace: None, once: None };
+    let write = Write { entries: vec![("k".into(), None.into())], replaces: Replaces::Held, trace: None, once: None };
     drop(single.feed(Input::Write { request: RequestId(0), write }));
     let effects = single.feed(Input::Persisted { through: 1 });
     let send = sent(&effects).expect("there is an op to send");

@@ -66,7 +66,7 @@ fn a_copied_disk_started_twice_is_told_to_all_and_the_writes_of_both_are_kept() 
     assert!((0..3).all(|node| vector(&world, node) == vector(&world, 2)), "{:?}", world.vectors());
     for node in 0..3 {
         assert_eq!(world.nodes[node].keys["a"].len(), 2, "two writes that did not know of each other");
-        assert_eq!(world.nodes[node].keys["b"].latest().unwrap().value.as_ref(), "of the copy");
+        assert_eq!(world.nodes[node].keys["b"].latest().unwrap().value, "of the copy".into());
     }
 
     // While both processes live, the claim holds and is not reported again.
@@ -160,7 +160,15 @@ fn at(ms: u64) -> Now {
 }
 
 fn statement(node: NodeId, boot: u64, number: u64) -> Statement {
-    Statement { node, boot, number, vector: VersionVector::new(), protocol: Protocol::OWN, wants_state: false }
+    Statement {
+        node,
+        boot,
+        number,
+        vector: VersionVector::new(),
+        protocol: Protocol::OWN,
+        wants_state: false,
+        clock: None,
+    }
 }
 
 /// Successive runs of one node, and a peer that gets their pushes in any order.

@@ -43,7 +43,7 @@ impl SingleReplica {
 
     /// Writes on this node and makes the write durable.
     fn write(&mut self) -> Dot {
-        let entries = vec![("k".into(), Some("v".into()))];
+        let entries = vec![("k".into(), Some("v".into()).into())];
         let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
         drop(self.feed(Input::Write { request: RequestId(0), write }));
         drop(self.persist());
@@ -81,6 +81,7 @@ pub(super) fn statement(node: NodeId, boot: u64, number: u64, vector: &[Dot]) ->
         vector: vector.iter().copied().collect(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     }
 }
 
@@ -93,9 +94,9 @@ fn op_of(origin: Origin) -> Arc<Op> {
 }
 
 pub(super) fn op(dot: Dot, parents: &[Dot]) -> Op {
-    let entries = vec![Entry { key: "k".into(), value: Some("v".into()), replaces: Vec::new() }];
+    let entries = vec![Entry::new("k".into(), Some("v".into()), Vec::new())];
     let (deps, hlc) = (Vec::new(), crate::causality::Hlc::default());
-    Op { dot, parents: parents.to_vec(), deps, hlc, entries, trace: None, idempotency_key: None }
+    Op { dot, parents: parents.to_vec(), deps, hlc, entries, trace: None, idempotency_key: None, request: None }
 }
 
 /// The peer takes no ops but answers digests. Each answer makes the next push look possible.

@@ -23,9 +23,18 @@ fn replica(peers: Vec<Option<NodeId>>) -> Replica {
 }
 
 fn op(node: u32) -> Arc<Op> {
-    let entries = vec![Entry { key: "key".into(), value: Some("value".into()), replaces: vec![] }];
+    let entries = vec![Entry::new("key".into(), Some("value".into()), vec![])];
     let dot = Origin::new(NodeId(node), Incarnation(1)).dot(1);
-    Arc::new(Op { dot, parents: vec![], deps: vec![], hlc: Hlc(1), entries, trace: None, idempotency_key: None })
+    Arc::new(Op {
+        dot,
+        parents: vec![],
+        deps: vec![],
+        hlc: Hlc(1),
+        entries,
+        trace: None,
+        idempotency_key: None,
+        request: None,
+    })
 }
 
 /// Pushes as `sender` at time `at`, with an op of `origin` or none.
@@ -37,6 +46,7 @@ fn push(replica: &mut Replica, at: u64, sender: u32, origin: Option<u32>) -> Vec
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     };
     let push = Push { cluster: "test".into(), to: None, sender, ops: origin.into_iter().map(op).collect(), echo: None };
     let now = Now { mono: MonoMs(at), wall: WallMs(at) };
@@ -99,6 +109,7 @@ fn a_peer_known_only_by_its_address_is_not_unknown_before_it_has_said_who_it_is(
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        clock: None,
     };
     let answer = PushAnswer { receiver, implied: vec![], missing: vec![], redundant: 0, duplicate_ms: None };
     let now = Now { mono: MonoMs(2), wall: WallMs(2) };

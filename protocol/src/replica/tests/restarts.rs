@@ -41,7 +41,8 @@ fn the_absent_one_comes_back(restarts: usize, met: bool) {
         assert_eq!(view.vector.len(), 2, "one entry a node: {}", view.vector);
         assert_eq!(view.incarnations(), [(NodeId(0), lives), (NodeId(1), lives)].into());
         for key in ["a", "b"] {
-            let values: Vec<String> = node.keys[key].iter().map(|sibling| sibling.value.to_string()).collect();
+            let values: Vec<String> =
+                node.keys[key].iter().map(|sibling| sibling.value.text().unwrap().into_owned()).collect();
             assert_eq!(values, [restarts.to_string()], "{key}");
         }
     }
@@ -89,7 +90,7 @@ fn a_start_past_the_limit_takes_no_writes_and_does_all_else() {
     world.write(1, &[("b", Some("new"))], Replaces::Held);
     world.settle();
     for node in &world.nodes {
-        assert_eq!(node.keys["a"].latest().map(|sibling| &*sibling.value), Some("in the last life"));
-        assert_eq!(node.keys["b"].latest().map(|sibling| &*sibling.value), Some("new"));
+        assert_eq!(node.keys["a"].latest().unwrap().value, "in the last life".into());
+        assert_eq!(node.keys["b"].latest().unwrap().value, "new".into());
     }
 }

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use super::super::*;
 use super::world::{Message, World};
 use crate::causality::{CausalContext, Dot};
+use crate::replica::KeyUpdate;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test cases are files")]
@@ -65,7 +66,13 @@ impl Names {
         }
         write!(text, " deps {}", self.dots(op.deps.iter().copied())).unwrap();
         for entry in &op.entries {
-            write!(text, " {}={}", entry.key, entry.value.as_deref().unwrap_or("null")).unwrap();
+            write!(
+                text,
+                " {}={}",
+                entry.key,
+                entry.value.as_ref().and_then(|value| value.text()).as_deref().unwrap_or("null")
+            )
+            .unwrap();
             if !entry.replaces.is_empty() {
                 write!(text, " replaces {}", self.dots(entry.replaces.iter().copied())).unwrap();
             }
@@ -82,8 +89,10 @@ impl Names {
     }
 
     fn siblings(&mut self, siblings: &Siblings) -> String {
-        let texts: Vec<String> =
-            siblings.iter().map(|sibling| format!("{} ({})", sibling.value, self.dot(sibling.dot))).collect();
+        let texts: Vec<String> = siblings
+            .iter()
+            .map(|sibling| format!("{} ({})", sibling.value.text().unwrap(), self.dot(sibling.dot)))
+            .collect();
         if texts.is_empty() { "nothing".to_owned() } else { texts.join(", ") }
     }
 
@@ -99,8 +108,11 @@ impl Names {
     fn effect(&mut self, effect: &Effect) -> String {
         match effect {
             Effect::Append(append) => {
-                let states: Vec<String> =
-                    append.states.iter().map(|(key, siblings)| format!("{key}: {}", self.siblings(siblings))).collect();
+                let states: Vec<String> = append
+                    .states
+                    .iter()
+                    .map(|KeyUpdate { key, siblings, .. }| format!("{key}: {}", self.siblings(siblings)))
+                    .collect();
                 format!("append {}: {} → {}", append.position, self.op(&append.op), states.join("; "))
             }
             Effect::Written { outcome: Ok(written), .. } => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::super::*;
 use crate::causality::WallMs;
+use crate::replica::KeyUpdate;
 
 /// A replica and the contents of its disk.
 pub(super) struct Node {
@@ -197,7 +198,7 @@ impl World {
         replaces: Replaces,
         once: Option<IdempotentRequest>,
     ) {
-        let entries = entries.iter().map(|(key, value)| ((*key).into(), value.map(Into::into))).collect();
+        let entries = entries.iter().map(|(key, value)| ((*key).into(), value.map(Into::into).into())).collect();
         let write = Write { entries, replaces, trace: None, once };
         self.next_request += 1;
         let request = RequestId(self.next_request);
@@ -213,7 +214,7 @@ impl World {
         node.recovered.checkpoint = node.replica.checkpoint();
         for append in std::mem::take(&mut node.staged) {
             node.recovered.ancestry.insert(append.op.dot.origin, &append.op.parents);
-            for (key, siblings) in append.states {
+            for KeyUpdate { key, siblings, .. } in append.states {
                 if siblings.is_empty() {
                     node.keys.remove(&key)
                 } else {

@@ -54,6 +54,8 @@ kinds! {
     MethodNotAllowed METHOD_NOT_ALLOWED "method-not-allowed" "Wrong method",
     BodyTooSlow REQUEST_TIMEOUT "body-too-slow" "The body took too long",
     TooManySiblings CONFLICT "too-many-siblings" "Too many siblings",
+    NotACounter CONFLICT "not-a-counter" "The key holds a value that is not a counter",
+    NotSupportedYet CONFLICT "not-supported-yet" "A node runs an older release",
     CursorGone GONE "cursor-gone" "This node can't go on from the cursor",
     RequestTooLarge PAYLOAD_TOO_LARGE "request-too-large" "The request is too large",
     KeyTooLong PAYLOAD_TOO_LARGE "key-too-long" "A key is too long",

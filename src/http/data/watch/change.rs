@@ -34,7 +34,7 @@ struct ChangeView<'a> {
 #[derive(Serialize)]
 struct EntryView<'a> {
     key: &'a str,
-    value: Option<&'a Value>,
+    value: Option<std::borrow::Cow<'a, str>>,
     replaces: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl LoggedChange {
         let entries = op.entries.iter().filter(|entry| entry.key.starts_with(prefix));
         let entries = entries.map(|entry| EntryView {
             key: &entry.key,
-            value: entry.value.as_ref(),
+            value: entry.value.as_ref().and_then(Value::text),
             replaces: entry.replaces.iter().map(|dot| dot.to_string()).collect(),
         });
         let view = ChangeView {

@@ -140,7 +140,7 @@ async fn read_alone(node: NodeHandle, position: u64, prefix: Arc<str>) -> Result
 }
 
 fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
-    let StoredOp { position, dot, bytes } = stored;
+    let StoredOp { position, dot, bytes, .. } = stored;
     let op = format::op::decode(bytes).map_err(|error| {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
@@ -157,7 +157,8 @@ mod tests {
     fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);
         let (hlc, entries) = (Hlc(7), Vec::new());
-        let op = Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None };
+        let op =
+            Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
         Arc::new(LoggedChange::new(LogId(7), position, op, bytes))
     }
 

@@ -16,7 +16,7 @@ fn state() -> PeerState {
 fn key(name: &str, written: &[(Origin, u64)]) -> (Key, Siblings) {
     let sibling = |(arrival, (origin, counter)): (usize, &(Origin, u64))| {
         let dot = origin.dot(*counter);
-        Sibling { dot, hlc: Hlc(*counter), arrival: 100 + arrival as u64, value: format!("{name} of {dot}").into() }
+        Sibling::new(dot, Hlc(*counter), 100 + arrival as u64, format!("{name} of {dot}").into())
     };
     (name.into(), Siblings::new(written.iter().enumerate().map(sibling).collect()))
 }

@@ -4,7 +4,7 @@
 use super::*;
 use crate::causality::{Hlc, Origin};
 use crate::format;
-use crate::replica::Sibling;
+use crate::replica::{Sibling, Value};
 
 fn conflict(store: &DiskStorage) -> Vec<String> {
     let siblings = store.snapshot().unwrap().siblings("conflict").unwrap();
@@ -12,13 +12,12 @@ fn conflict(store: &DiskStorage) -> Vec<String> {
 }
 
 #[test]
-fn siblings_of_format_4_are_read_and_stored_out_of_line_by_the_next_write() {
+fn a_directory_keeps_format_4_until_its_first_extended_op() {
     for name in ["closed", "killed"] {
         let directory = fixture("format-4", name);
         assert_eq!(stored_format(&directory), 4);
         let mut expected = vec!["v".repeat(600), "small".to_owned(), "w".repeat(700)];
         let (store, recovered) = directory.open();
-        assert_eq!(stored_format(&directory), directory::FORMAT);
         assert_eq!((recovered.checkpoint.position, recovered.checkpoint.totals.siblings), (4, 4));
         assert_eq!(conflict(&store), expected);
 
@@ -28,8 +27,18 @@ fn siblings_of_format_4_are_read_and_stored_out_of_line_by_the_next_write() {
         store.commit(&[append], &log.checkpoint).unwrap();
         expected.push("new".to_owned());
         assert_eq!(conflict(&store), expected);
+        assert_eq!((stored_format(&directory), store.versions()), (4, StoredVersions::default()));
+
+        let mut append = log.append(&store, own.dot(2), &[("counter", Some("1"))]);
+        Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Counter(1));
+        store.commit(&[append], &log.checkpoint).unwrap();
+        let peers = BTreeMap::from([("http://peer".to_owned(), 3)]);
+        store.store_peer_versions(peers.clone()).unwrap();
         drop(store);
-        assert_eq!(conflict(&directory.open().0), expected);
+        let (store, _) = directory.open();
+        assert_eq!(conflict(&store), expected);
+        assert_eq!(stored_format(&directory), 6);
+        assert_eq!(store.versions(), StoredVersions { is_extended: true, began_empty: false, peers });
     }
 }
 
@@ -41,17 +50,17 @@ fn a_record_of_format_4_is_replaced_by_the_next_write() {
     let (mut log, own) = (Log::default(), origin(0, 7));
     log.write(&store, own.dot(1), &[("other", Some("v"))]);
     let large = ["v".repeat(600), "w".repeat(700)];
-    let old = large.iter().zip(1..).map(|(value, arrival)| Sibling {
-        dot: origin(1, 7).dot(arrival),
-        hlc: Hlc(arrival),
-        arrival,
-        value: value.as_str().into(),
-    });
+    let old = large
+        .iter()
+        .zip(1..)
+        .map(|(value, arrival)| Sibling::new(origin(1, 7).dot(arrival), Hlc(arrival), arrival, value.as_str().into()));
     keys(&store).engine().plant(b"conflict", format::siblings::encode(&Siblings::new(old.collect())));
     // The next commit makes the record visible.
     log.write(&store, own.dot(2), &[("other", Some("w"))]);
     assert_eq!(conflict(&store), large);
+    assert_eq!(stored_format(&directory), 4);
     let append = log.append_with(&store, own.dot(3), vec![], &[("conflict", Some("new"))], |_| false);
     store.commit(&[append], &log.checkpoint).unwrap();
     assert_eq!(conflict(&store), [&large[0], &large[1], "new"]);
+    assert_eq!(stored_format(&directory), 5);
 }

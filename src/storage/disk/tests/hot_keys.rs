@@ -24,7 +24,7 @@ fn readers_see_each_key_as_of_their_snapshot_during_commits() {
             let counter = snapshot.vector().get(own);
             for key in 0..KEYS {
                 let siblings = snapshot.siblings(&format!("key{key}")).unwrap();
-                let found = siblings.latest().map_or(0, |latest| latest.value.parse().unwrap());
+                let found = siblings.latest().map_or(0, |latest| latest.value.text().unwrap().parse().unwrap());
                 assert_eq!(found, expected(key, counter), "key{key} after {counter} ops");
                 reads += 1;
             }

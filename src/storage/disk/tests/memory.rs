@@ -6,7 +6,8 @@ use super::*;
 #[test]
 fn write_buffers_leave_memory_once_they_are_tables_though_nobody_reads() {
     let directory = tempfile::tempdir().unwrap();
-    let lock = Arc::new(File::create(directory.path().join("lock")).unwrap());
+    let identity = StoreIdentity { cluster: "causeway".to_owned(), node: NodeId(0) };
+    let lock = Arc::new(directory::claim(directory.path(), &identity).unwrap());
     let options = DiskOptions::default();
     let engine =
         Engine::open(&directory.path().join("keys"), lock, options, DamageTracker::new(DamageCount::default()))

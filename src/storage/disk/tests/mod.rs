@@ -145,9 +145,15 @@ fn the_directory_of_another_node_or_cluster_is_refused() {
 #[test]
 fn a_newer_format_is_refused() {
     let directory = written();
-    let newer =
-        StoredIdentity { format: directory::FORMAT + 1, cluster: "causeway".to_owned(), node: NodeId(0), log: 7 };
-    for bytes in [identity::encode(&newer), frame::seal(directory::FORMAT as u8 + 1, |bytes| bytes.push(0))] {
+    let newer = StoredIdentity {
+        format: directory::EXTENDED_FORMAT + 1,
+        cluster: "causeway".to_owned(),
+        node: NodeId(0),
+        log: 7,
+        began_empty: false,
+        peer_versions: Default::default(),
+    };
+    for bytes in [identity::encode(&newer), frame::seal(directory::EXTENDED_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
         assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 6, newest: 5, .. }));
@@ -159,7 +165,14 @@ fn a_newer_format_is_refused() {
 fn an_old_format_is_refused() {
     let directory = written();
     for format in 1..directory::OLDEST_FORMAT {
-        let old = StoredIdentity { format, cluster: "causeway".to_owned(), node: NodeId(0), log: 7 };
+        let old = StoredIdentity {
+            format,
+            cluster: "causeway".to_owned(),
+            node: NodeId(0),
+            log: 7,
+            began_empty: false,
+            peer_versions: Default::default(),
+        };
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
         let refusal = refusal(&path(&directory));
         assert!(matches!(refusal, OpenError::OldFormat { found, oldest: 3, .. } if found == format), "{refusal}");
@@ -196,10 +209,12 @@ fn a_file_in_its_place_is_an_error() {
 #[test]
 fn a_first_start_that_was_cut_off_is_begun_again() {
     let whole_identity = identity::encode(&StoredIdentity {
-        format: directory::FORMAT,
+        format: directory::EXTENDED_FORMAT,
         cluster: "causeway".to_owned(),
         node: NodeId(0),
         log: 7,
+        began_empty: false,
+        peer_versions: Default::default(),
     });
     let begun: [(&str, &[u8]); 6] = [
         ("lock", b""),

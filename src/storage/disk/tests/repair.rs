@@ -48,7 +48,7 @@ fn flip_in_files(directory: &Path, text: &str) {
 
 /// A peer's state with this node's first ops, the keys that they wrote, and one key of the peer.
 fn peer(keys_had: &[&str]) -> (PeerState, Vec<(Key, Siblings)>) {
-    let of = |key: &str, dot| Siblings::new(vec![Sibling { dot, hlc: Hlc(1), arrival: 1, value: key.into() }]);
+    let of = |key: &str, dot| Siblings::new(vec![Sibling::new(dot, Hlc(1), 1, key.into())]);
     let had = keys_had.iter().zip(1..).map(|(key, counter)| (Key::from(*key), of(key, OWN.dot(counter))));
     let mut had: Vec<_> = had.chain([(Key::from("theirs"), of("theirs", PEER.dot(1)))]).collect();
     had.sort_by(|(left, _), (right, _)| left.cmp(right));

@@ -74,7 +74,7 @@ fn peer() -> PeerState {
 fn theirs(key: &str) -> Siblings {
     let (counter, value) = if key == "k" { (1, "theirs") } else { (2, "2") };
     let dot = origin(1, 3).dot(counter);
-    Siblings::new(vec![Sibling { dot, hlc: Hlc(counter), arrival: counter, value: Value::from(value) }])
+    Siblings::new(vec![Sibling::new(dot, Hlc(counter), counter, Value::from(value))])
 }
 
 fn held(store: &DiskStorage) -> Vec<(String, String)> {

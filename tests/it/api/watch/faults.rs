@@ -319,8 +319,9 @@ impl Log {
         assert!(written.len() > 500, "too few writes to prove anything: {}", written.len());
         for (dot, values) in written {
             let op = ops.get(&dot).unwrap_or_else(|| panic!("{dot} was answered and is not in the log"));
-            let has =
-                op.entries.iter().map(|entry| (entry.key.to_string(), entry.value.as_ref().map(|v| v.to_string())));
+            let has = op.entries.iter().map(|entry| {
+                (entry.key.to_string(), entry.value.as_ref().map(|value| value.text().unwrap().into_owned()))
+            });
             assert_eq!(has.collect::<BTreeMap<_, _>>(), values, "{dot}");
         }
     }
@@ -335,7 +336,7 @@ impl Log {
                 .filter(|entry| entry.key.starts_with(&*seen.prefix))
                 .map(|entry| {
                     let replaces: Vec<String> = entry.replaces.iter().map(Dot::to_string).collect();
-                    json!({"key": &*entry.key, "value": entry.value.as_deref(), "replaces": replaces})
+                    json!({"key": &*entry.key, "value": entry.value.as_ref().and_then(|value| value.text()), "replaces": replaces})
                 })
                 .collect();
             let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(op.hlc.wall().0)).to_string();

@@ -15,7 +15,7 @@ use super::node::{Node, Plan};
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 
 fn an_op(counter: u64, key: &str) -> Op {
-    let entry = Entry { key: key.into(), value: Some("value".into()), replaces: Vec::new() };
+    let entry = Entry::new(key.into(), Some("value".into()), Vec::new());
     Op {
         dot: ORIGIN.dot(counter),
         parents: Vec::new(),
@@ -24,12 +24,21 @@ fn an_op(counter: u64, key: &str) -> Op {
         entries: vec![entry],
         trace: None,
         idempotency_key: None,
+        request: None,
     }
 }
 
 fn a_push() -> Push {
     let vector = VersionVector::from_iter([ORIGIN.dot(1)]);
-    let sender = Statement { node: NodeId(1), boot: 1, number: 1, vector, protocol: Protocol::OWN, wants_state: false };
+    let sender = Statement {
+        node: NodeId(1),
+        boot: 1,
+        number: 1,
+        vector,
+        protocol: Protocol::OWN,
+        wants_state: false,
+        clock: None,
+    };
     Push { cluster: Arc::from("test"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 
@@ -112,7 +121,7 @@ async fn what_is_no_push_for_this_node_is_refused_and_changes_nothing() {
 
 fn a_chunk(push: &Push, after: Option<&str>, keys: &[&str], is_last: bool) -> Vec<u8> {
     let head = StateHead { vector: push.sender.vector.clone(), ancestry: Ancestry::new(), keys: 1 };
-    let sibling = Sibling { dot: ORIGIN.dot(1), hlc: Hlc::at(WallMs(1)), arrival: 1, value: "value".into() };
+    let sibling = Sibling::new(ORIGIN.dot(1), Hlc::at(WallMs(1)), 1, "value".into());
     let siblings = siblings::encode(&Siblings::new(vec![sibling]));
     let keys: Vec<_> = keys.iter().map(|key| ((*key).to_owned(), siblings.clone())).collect();
     let head = after.is_none().then_some(&head);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use causeway::causality::{Hlc, Incarnation, NodeId, Origin};
-use causeway::replica::{Append, Checkpoint, Entry, Op, Sibling, Siblings, Totals};
+use causeway::replica::{Append, Checkpoint, Entry, KeyUpdate, Op, Sibling, Siblings, Totals};
 use causeway::storage::{DiskStorage, Storage, StoreIdentity};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -64,14 +64,10 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     let (storage, _) = DiskStorage::open(directory, &identity).unwrap();
     let dot = Origin::new(NodeId(7), Incarnation(0xc0ffee)).dot(1);
     let hlc = Hlc(1 << 40);
-    let entries = values.iter().map(|(key, value)| Entry {
-        key: (**key).into(),
-        value: Some((**value).into()),
-        replaces: Vec::new(),
-    });
+    let entries = values.iter().map(|(key, value)| Entry::new((**key).into(), Some((**value).into()), Vec::new()));
     let states = values.iter().map(|(key, value)| {
-        let sibling = Sibling { dot, hlc, arrival: 1, value: (**value).into() };
-        ((**key).into(), Siblings::new(vec![sibling]))
+        let sibling = Sibling::new(dot, hlc, 1, (**value).into());
+        KeyUpdate { key: (**key).into(), before: Default::default(), siblings: Siblings::new(vec![sibling]), sum: None }
     });
     let op = Op {
         dot,
@@ -81,6 +77,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
         entries: entries.collect(),
         trace: None,
         idempotency_key: None,
+        request: None,
     };
     let append = Append { position: 1, op: Arc::new(op), states: states.collect() };
     let count = values.len() as u64;

@@ -59,15 +59,24 @@ const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 /// A statement of node 1, which does not exist.
 fn statement(counters: &[u64], number: u64) -> Statement {
     let vector = VersionVector::from_iter(counters.iter().map(|counter| ORIGIN.dot(*counter)));
-    Statement { node: NodeId(1), boot: 1, number, vector, protocol: Protocol::OWN, wants_state: false }
+    Statement { node: NodeId(1), boot: 1, number, vector, protocol: Protocol::OWN, wants_state: false, clock: None }
 }
 
 /// A push of these ops from node 1, which does not exist.
 fn push(counters: &[u64]) -> Vec<u8> {
     let ops = counters.iter().map(|counter| {
-        let entries = vec![Entry { key: format!("k{counter}").into(), value: Some("v".into()), replaces: Vec::new() }];
+        let entries = vec![Entry::new(format!("k{counter}").into(), Some("v".into()), Vec::new())];
         let (dot, hlc) = (ORIGIN.dot(*counter), Hlc::at(WallMs(1)));
-        op::encode(&Op { dot, parents: Vec::new(), deps: Vec::new(), hlc, entries, trace: None, idempotency_key: None })
+        op::encode(&Op {
+            dot,
+            parents: Vec::new(),
+            deps: Vec::new(),
+            hlc,
+            entries,
+            trace: None,
+            idempotency_key: None,
+            request: None,
+        })
     });
     let sender = statement(&[5], counters[0]);
     let push = Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };

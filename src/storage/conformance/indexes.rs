@@ -1,4 +1,4 @@
-//! Conflicts are found after any ops in any commits.
+//! Conflicts, due removals and sums are found after any ops in any commits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,9 +6,10 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
-use super::{Storage, Subject, origin};
-use crate::causality::{Dot, Hlc};
-use crate::replica::{Append, Checkpoint, Entry, Key, Op, Siblings};
+use super::{Storage, Subject, origin, update};
+use crate::causality::{Dot, Hlc, NodeId, WallMs};
+use crate::replica::{Append, Checkpoint, Entry, Expiry, Key, KeyStates, Op, Removal, Siblings, Ttl, Value};
+use crate::storage::{BatchLimit, StoredOp};
 
 const KEYS: [&str; 4] = ["a", "a/b", "b", "é"];
 
@@ -16,7 +17,9 @@ const KEYS: [&str; 4] = ["a", "a/b", "b", "é"];
 #[derive(Clone, Debug)]
 struct Step {
     keys: Vec<usize>,
-    deletes: bool,
+    value: Option<Value>,
+    /// With it, the op also touches the siblings that it does not replace.
+    ttl: Option<Ttl>,
     /// Each bit selects one of the dots that ever wrote the key, even if others have replaced it.
     replaces: u32,
     ends_commit: bool,
@@ -25,21 +28,24 @@ struct Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = proptest::sample::subsequence((0..KEYS.len()).collect::<Vec<_>>(), 1..=2);
-    let step = (keys, any::<bool>(), any::<u32>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(
-        |(keys, deletes, replaces, ends_commit, reopens)| Step { keys, deletes, replaces, ends_commit, reopens },
+    let values = vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::Counter(i128::MIN)];
+    let value = proptest::option::weighted(0.7, proptest::sample::select(values));
+    let ttl = proptest::option::of(prop_oneof![Just(Ttl::Unlimited), (1..100_u64).prop_map(Ttl::Millis)]);
+    let step = (keys, value, ttl, any::<u32>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(
+        |(keys, value, ttl, replaces, ends_commit, reopens)| Step { keys, value, ttl, replaces, ends_commit, reopens },
     );
     proptest::collection::vec(step, 1..40)
 }
 
 /// The expected state, and all dots that ever wrote each key.
 #[derive(Default)]
-struct ConflictModel {
+struct IndexModel {
     states: BTreeMap<Key, Siblings>,
     written: BTreeMap<Key, Vec<Dot>>,
     checkpoint: Checkpoint,
 }
 
-impl ConflictModel {
+impl IndexModel {
     fn append(&mut self, step: &Step) -> Append {
         self.checkpoint.position += 1;
         let position = self.checkpoint.position;
@@ -52,15 +58,22 @@ impl ConflictModel {
             let mut replaces: Vec<Dot> = chosen.map(|(_, dot)| *dot).collect();
             replaces.sort();
             written.push(dot);
-            let entry = Entry { key: key.clone(), value: (!step.deletes).then(|| "v".into()), replaces };
             let siblings = self.states.entry(key.clone()).or_default();
-            siblings.apply(dot, hlc, position, &entry);
-            states.push((key, siblings.clone()));
+            let mut entry = Entry::new(key, step.value.clone(), replaces);
+            if let Some(ttl) = step.ttl {
+                entry.expiry = Expiry::new(hlc, WallMs(0), ttl);
+                entry.touches = siblings.dots().filter(|dot| !entry.replaces.contains(dot)).collect();
+            }
+            if entry.is_touch() {
+                entry.replaces.clear();
+            }
+            states.push(update(siblings, dot, hlc, position, &entry));
             entry
         });
         let entries = entries.collect();
         self.checkpoint.vector = [dot].into_iter().collect();
-        let op = Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None };
+        let op =
+            Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
         Append { position, op: Arc::new(op), states }
     }
 
@@ -69,26 +82,33 @@ impl ConflictModel {
         self.states.values().filter(|siblings| !siblings.is_empty()).count()
     }
 
+    fn removals(&self, through: Removal) -> Vec<Key> {
+        let is_due = |removal: Removal| removal.writer == through.writer && removal.at <= through.at;
+        let due = self.states.iter().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due));
+        due.map(|(key, _)| key.clone()).collect()
+    }
+
     fn conflicts(&self, prefix: &str, after: Option<&str>, limit: usize) -> Vec<(String, Siblings)> {
         let all = self.states.iter().filter(|(key, siblings)| {
-            siblings.len() > 1 && key.starts_with(prefix) && after.is_none_or(|after| &***key > after)
+            siblings.value_count() > 1 && key.starts_with(prefix) && after.is_none_or(|after| &***key > after)
         });
         all.take(limit).map(|(key, siblings)| (key.to_string(), siblings.clone())).collect()
     }
 }
 
-pub(super) fn keys_with_siblings_are_listed<S: Subject>() {
+pub(super) fn conflicts_and_removals_are_listed<S: Subject>() {
     let mut runner = TestRunner::new(ProptestConfig::with_cases(30));
     let result = runner.run(&steps(), |steps| {
         let subject = S::new();
         let (mut store, _) = subject.open();
-        let (mut model, mut group) = (ConflictModel::default(), Vec::new());
+        let (mut model, mut group) = (IndexModel::default(), Vec::new());
         for step in steps {
             group.push(model.append(&step));
             if !step.ends_commit {
                 continue;
             }
             store.commit(&group, &model.checkpoint).unwrap();
+            let committed: Vec<StoredOp> = group.iter().map(StoredOp::from).collect();
             group.clear();
             if step.reopens {
                 drop(store);
@@ -99,6 +119,18 @@ pub(super) fn keys_with_siblings_are_listed<S: Subject>() {
                 let found = snapshot.conflicts(prefix, after, limit).unwrap();
                 prop_assert_eq!(found, model.conflicts(prefix, after, limit));
             }
+            for (writer, at) in [(0, 0), (0, 60_050), (0, u64::MAX), (1, u64::MAX)] {
+                let through = Removal { writer: NodeId(writer), at: WallMs(at) };
+                let mut found = snapshot.removals(through, 9).unwrap();
+                found.sort();
+                prop_assert_eq!(found, model.removals(through));
+            }
+            for (key, siblings) in &model.states {
+                prop_assert_eq!(&snapshot.siblings(key).unwrap(), siblings);
+                prop_assert_eq!(store.sibling_dots(key).unwrap(), siblings.into());
+            }
+            let all = BatchLimit { ops: usize::MAX, bytes: usize::MAX };
+            prop_assert_eq!(store.ops_after(committed[0].position - 1, all).unwrap(), committed);
             prop_assert_eq!(snapshot.keys("", None, 9).unwrap().len(), model.keys());
         }
         Ok(())

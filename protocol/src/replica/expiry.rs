@@ -1,0 +1,64 @@
+//! Expiry: when a value is hidden, and when it may be removed. All times are [cluster time](super::cluster_clock).
+
+use crate::causality::{Hlc, WallMs};
+
+/// The longest time to live: ten years, with their leap days.
+pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
+
+/// An expired value stays in the store for its time to live again, within these limits: the *grace period*. A renewal
+/// that a partition delays for less than this still finds the value.
+const MIN_GRACE_MS: u64 = 60_000;
+const MAX_GRACE_MS: u64 = 7 * DAY_MS;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+const NEVER: WallMs = WallMs(u64::MAX);
+
+/// The time to live in a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ttl {
+    /// 1 to [`MAX_TTL_MS`] milliseconds.
+    Millis(u64),
+    Unlimited,
+}
+
+/// When a sibling expires. Of two expiries for one sibling, the greater wins, so the order of the fields matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Expiry {
+    /// The clock reading of the op that set the expiry, raised above the stamps that the op replaced.
+    pub stamp: Hlc,
+    /// The first moment at which the sibling is hidden; `u64::MAX` for never.
+    pub at: WallMs,
+    /// The time to live that was asked for; 0 for unlimited.
+    pub ttl_ms: u64,
+}
+
+impl Expiry {
+    /// The expiry of a sibling that never got one. It loses against all others.
+    pub const UNSET: Self = Self { stamp: Hlc(0), at: NEVER, ttl_ms: 0 };
+
+    pub fn new(stamp: Hlc, now: WallMs, ttl: Ttl) -> Self {
+        match ttl {
+            Ttl::Millis(ttl_ms) => Self { stamp, at: WallMs(now.0.saturating_add(ttl_ms)), ttl_ms },
+            Ttl::Unlimited => Self { stamp, ..Self::UNSET },
+        }
+    }
+
+    pub fn is_set(self) -> bool {
+        self.stamp != Self::UNSET.stamp
+    }
+
+    /// Returns when the sibling expires, if it ever does.
+    pub fn end(self) -> Option<WallMs> {
+        (self.at != NEVER).then_some(self.at)
+    }
+
+    pub(super) fn is_live(self, now: WallMs) -> bool {
+        self.end().is_none_or(|end| now < end)
+    }
+
+    /// Returns when the grace period ends.
+    pub(super) fn removable_at(self) -> Option<WallMs> {
+        let grace_ms = self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS);
+        self.end().map(|end| WallMs(end.0.saturating_add(grace_ms)))
+    }
+}

@@ -1,0 +1,84 @@
+//! Which node removes an expired value, and when.
+//!
+//! A removal is an ordinary delete, so it wins against a renewal that the remover did not have. A node therefore removes
+//! only values whose grace period ended before its *horizon*: the last moment of which it knows that it has all ops
+//! that a majority had then. The horizon of a node that is cut off stands still, and a restarted node has none.
+//!
+//! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
+//! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](super::Change::RemoveExpired).
+
+use super::Replica;
+use super::cluster_clock::majority;
+use super::effect::{MonoMs, View};
+use super::message::Statement;
+use crate::causality::{Ancestry, NodeId, VersionVector, WallMs};
+
+/// How long each member waits for the one before it.
+const TURN_MS: u64 = 60_000;
+
+/// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Removal {
+    pub writer: NodeId,
+    pub at: WallMs,
+}
+
+/// Tracks up to which moment this node has all ops of one peer.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PeerHorizon {
+    reached: Option<MonoMs>,
+    /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
+    /// load, the newest is always ahead of this node.
+    awaited: Option<(MonoMs, Statement)>,
+}
+
+impl PeerHorizon {
+    /// Takes the statement in the answer to a push that was sent at `sent`.
+    pub(super) fn answered(
+        &mut self,
+        sent: MonoMs,
+        statement: &Statement,
+        applied: &VersionVector,
+        ancestry: &Ancestry,
+    ) {
+        let has_all = |statement: &Statement| ancestry.includes(applied, &statement.vector);
+        if has_all(statement) {
+            *self = Self { reached: Some(sent), awaited: None };
+            return;
+        }
+        if let Some((asked, _)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
+            self.reached = Some(asked);
+        }
+        // A restarted peer may have lost the awaited ops.
+        if self.awaited.as_ref().is_none_or(|(_, awaited)| awaited.boot != statement.boot) {
+            self.awaited = Some((sent, statement.clone()));
+        }
+    }
+}
+
+impl Replica {
+    /// Returns the horizon in cluster time; `None` if this node must not remove anything.
+    pub(super) fn horizon(&self) -> Option<WallMs> {
+        let time = self.cluster_clock.time();
+        let mut moments: Vec<MonoMs> = self.horizons.iter().filter_map(|peer| peer.reached).collect();
+        moments.push(self.now.mono);
+        moments.sort_unstable();
+        let moment = moments.iter().rev().nth(majority(self.horizons.len() + 1) - 1)?;
+        time.is_agreed.then(|| time.at(*moment))
+    }
+}
+
+impl View {
+    /// Returns, for each node that ever wrote, the latest removal that is the turn of this node, `own`.
+    pub fn due_removals(&self, own: NodeId) -> Vec<Removal> {
+        let Some(horizon) = self.horizon else { return Vec::new() };
+        let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
+        writers.dedup();
+        let due = |writer: NodeId| {
+            let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
+            let turn = if writer == own { 0 } else { 1 + lower.count() as u64 };
+            Removal { writer, at: WallMs(horizon.0.saturating_sub(turn * TURN_MS)) }
+        };
+        writers.into_iter().map(due).collect()
+    }
+}

@@ -1,0 +1,48 @@
+//! Two indexes that spare a scan of all keys: the keys with a conflict, and the keys with an expiry in order of their
+//! removal. A write never reads them: the key's summary before the write says which records it had.
+
+use std::collections::BTreeMap;
+
+use super::record;
+use crate::replica::{Key, KeySummary};
+
+/// For each written key that is or was in an index, its summary before the first and after the last write.
+#[derive(Default)]
+pub(super) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
+
+impl IndexChanges {
+    pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
+        if [before, after].iter().any(|summary| is_conflict(summary) || summary.removal.is_some()) {
+            self.0.entry(key.clone()).or_insert((before, after)).1 = after;
+        }
+    }
+
+    /// Whether a key has a conflict before or after the writes.
+    pub(super) fn has_conflict(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|(before, after)| is_conflict(before) || is_conflict(after))
+    }
+
+    /// The changed records; `None` removes one.
+    pub(super) fn records(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut records = Vec::new();
+        for (key, (before, after)) in &self.0 {
+            if is_conflict(before) != is_conflict(after) {
+                records.push((record::conflict(key), is_conflict(after).then(Vec::new)));
+            }
+            if before.removal != after.removal {
+                records.extend(before.removal.map(|due| (record::removal(due, key), None)));
+                records.extend(after.removal.map(|due| (record::removal(due, key), Some(key.as_bytes().to_vec()))));
+            }
+        }
+        records
+    }
+
+    /// The keys of the records that the written keys have in the index of removals.
+    pub(super) fn removals(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.iter().filter_map(|(key, (_, after))| Some(record::removal(after.removal?, key)))
+    }
+}
+
+fn is_conflict(summary: &KeySummary) -> bool {
+    summary.values > 1
+}
