@@ -152,7 +152,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone(), metrics_options(&config));
-    tokio::spawn(metrics::clock::watch(metrics));
+    tokio::spawn(metrics::clock::watch(metrics, running.handle.clone()));
     tokio::spawn(running.handle.clone().keep_removing_expired());
     let listeners = bind(&config).await?;
     let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();

@@ -27,6 +27,8 @@ tests:
       - {series: 'causeway_disk_size_bytes{instance="a"}', values: '1000x120'}
       - {series: 'causeway_conflicts{instance="a"}', values: '3x120'}
       - {series: 'causeway_clock_ahead_seconds{instance="a"}', values: '0.02x120'}
+      - {series: 'causeway_clock_offset_seconds{instance="a"}', values: '-0.5x120'}
+      - {series: 'causeway_horizon_lag_seconds{instance="a"}', values: '1x120'}
       - {series: 'causeway_peer_refusals_total{instance="a",reason="wrong-mac"}', values: '3x120'}
       - {series: 'causeway_peer_refusals_total{instance="a",reason="other-challenge"}', values: '0x100 2x20'}
       - {series: 'causeway_secret_file_bad{instance="a"}', values: '0x120'}
@@ -399,3 +401,27 @@ tests:
             exp_annotations:
               summary: "Traces of a have gaps: collector"
               runbook: docs/alerts.md#causewayspanslost
+
+  - name: a clock that is two hours behind, and a horizon that stands still
+    interval: 1m
+    input_series:
+      - {series: 'causeway_clock_offset_seconds{instance="a"}', values: '-7200x10 0x60'}
+      - {series: 'causeway_horizon_lag_seconds{instance="a"}', values: '0+60x70'}
+    alert_rule_test:
+      - {alertname: CausewayClockOffset, eval_time: 4m}
+      - alertname: CausewayClockOffset
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "The clock of a is 2h 0m 0s from the members' median"
+              runbook: docs/alerts.md#causewayclockoffset
+      - {alertname: CausewayClockOffset, eval_time: 12m}
+      - {alertname: CausewayRemovalStalled, eval_time: 60m}
+      - alertname: CausewayRemovalStalled
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: info, instance: a}
+            exp_annotations:
+              summary: "a can't remove expired values"
+              runbook: docs/alerts.md#causewayremovalstalled

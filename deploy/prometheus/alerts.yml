@@ -174,6 +174,21 @@ groups:
           summary: "Clocks differ: an op is {{ humanizeDuration $value }} ahead of the clock of {{ $labels.instance }}"
           runbook: docs/alerts.md#causewayclockskew
 
+      - alert: CausewayClockOffset
+        expr: abs(causeway_clock_offset_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ humanizeDuration $value }} from the members' median"
+          runbook: docs/alerts.md#causewayclockoffset
+
+      - alert: CausewayRemovalStalled
+        expr: causeway_horizon_lag_seconds > 3600
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} can't remove expired values"
+          runbook: docs/alerts.md#causewayremovalstalled
+
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
         labels: {severity: warning}

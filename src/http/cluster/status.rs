@@ -38,6 +38,14 @@ struct StatusView {
     protocol: ProtocolView,
     /// The number of nodes in the configured list.
     members: usize,
+    /// The time by which values expire. It follows the clocks of a majority of the members.
+    #[schema(format = DateTime)]
+    cluster_time: String,
+    /// This node's clock minus the median of the members' clocks, as last heard.
+    clock_offset_seconds: f64,
+    /// Whether the clocks of a majority have agreed since this node started. Until then, `cluster_time` is this node's
+    /// own clock, and the node removes no expired values.
+    clocks_agreed: bool,
     /// For each origin, the last of its ops that is visible on this node.
     vector: BTreeMap<String, u64>,
     /// For each node, the number of its incarnations: starts that were followed by a write.
@@ -253,6 +261,9 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         revision,
         protocol: Protocol::OWN.into(),
         members: node.members().count,
+        cluster_time: time(node.cluster_time()),
+        clock_offset_seconds: view.time.own_skew_ms as f64 / 1e3,
+        clocks_agreed: view.time.is_agreed,
         vector: vector(report.vector),
         incarnations: view.incarnations().into_iter().map(|(node, count)| (node.to_string(), count)).collect(),
         ancestry: ancestry.into_iter().map(|(origin, parents)| (origin.to_string(), names(parents))).collect(),

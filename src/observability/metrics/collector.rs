@@ -4,20 +4,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use super::scrape::Scrape;
 use super::{MetricsOptions, seconds_since};
 use crate::causality::WallMs;
-use crate::node::{Inspector, NodeStatus, TransferProgress, TransferTotals, wall_now};
+use crate::node::{Inspector, NodeHandle, NodeStatus, TransferProgress, TransferTotals, wall_now};
 use crate::replica::{LinkView, OpRange, View};
 use crate::storage::Damage;
 
 pub(super) struct NodeCollector {
+    pub(super) node: NodeHandle,
     pub(super) inspector: Inspector,
     pub(super) options: MetricsOptions,
     /// The timestamp of the newest op, in milliseconds.
     pub(super) newest_timestamp: Arc<AtomicU64>,
     pub(super) started: WallMs,
+    /// The start by the monotonic clock.
+    pub(super) attached: Instant,
 }
 
 impl NodeCollector {
@@ -25,6 +29,7 @@ impl NodeCollector {
         let status = self.inspector.status();
         self.add_node(&status.view, scrape);
         self.add_storage(&status.view, scrape);
+        self.add_expiry(&status.view, scrape);
         self.add_queues(&status, scrape);
         add_counters(&status, scrape);
         add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
@@ -80,6 +85,19 @@ impl NodeCollector {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
         }
+    }
+
+    fn add_expiry(&self, view: &View, scrape: &mut Scrape) {
+        let help = "Keys from which this node removed expired values.";
+        scrape.counter("causeway_expired_keys_total", help, &[], view.expired_keys);
+        let offset = view.time.own_skew_ms as f64 / 1e3;
+        let lag = match view.horizon {
+            Some(horizon) => seconds_since(horizon, self.node.cluster_time()),
+            None => self.attached.elapsed().as_secs_f64(),
+        };
+        let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
+        gauge("causeway_clock_offset_seconds", "This node's clock minus the median of the members' clocks.", offset);
+        gauge("causeway_horizon_lag_seconds", "Time since this node had all ops of a majority; delays removals.", lag);
     }
 
     fn add_queues(&self, status: &NodeStatus, scrape: &mut Scrape) {

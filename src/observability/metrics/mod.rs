@@ -15,7 +15,7 @@ pub mod watches;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
@@ -130,8 +130,14 @@ impl NodeMetrics {
     /// Registers the metrics that are read from the node at each scrape.
     pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
         let newest_timestamp = self.newest_timestamp.clone();
-        let collector =
-            NodeCollector { inspector: handle.inspector(), options, newest_timestamp, started: self.started };
+        let collector = NodeCollector {
+            inspector: handle.inspector(),
+            node: handle,
+            options,
+            newest_timestamp,
+            started: self.started,
+            attached: Instant::now(),
+        };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }
