@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use causeway::http::{HttpLimits, bodies};
+use causeway::replica::{Change, MAX_TTL_MS, Ttl};
 
 /// Parses bodies of the client API. The first byte selects the kind of request and the limits. A body is refused, or
 /// all its entries are within the limits.
@@ -14,9 +15,15 @@ pub fn body(input: &[u8]) {
         let Ok(entries) = bodies::values(rest, &limits) else { return };
         let keys: BTreeSet<_> = entries.iter().map(|(key, _)| key).collect();
         assert!((1..=limits.entries).contains(&keys.len()) && keys.len() == entries.len(), "keys twice or too many");
-        for (key, value) in &entries {
+        for (key, change) in &entries {
             assert!((1..=limits.key_bytes).contains(&key.len()), "a key of {} bytes", key.len());
-            assert!(value.as_ref().is_none_or(|value| value.size() <= limits.value_bytes), "a value is too long");
+            assert!(change.value().is_none_or(|value| value.size() <= limits.value_bytes), "a value is too long");
+            if let Change::Set(_, Ttl::Millis(ms))
+            | Change::Touch(Ttl::Millis(ms))
+            | Change::Add(_, Some(Ttl::Millis(ms))) = change
+            {
+                assert!((1..=MAX_TTL_MS).contains(ms), "a time to live of {ms} ms");
+            }
         }
     } else if let Ok(keys) = bodies::keys(rest, &limits) {
         let distinct: BTreeSet<_> = keys.iter().collect();

@@ -6,7 +6,7 @@ use crate::http::common::body::decode;
 use crate::http::common::json;
 use crate::http::common::options::HttpLimits;
 use crate::http::common::problem::Problem;
-use crate::replica::{Key, Value};
+use crate::replica::{Change, Key};
 
 /// Why a body is refused, for people.
 #[derive(Debug, thiserror::Error)]
@@ -20,8 +20,8 @@ impl From<Problem> for BodyRefusal {
 }
 
 /// The entries of a body of `PATCH /set`.
-pub fn values(body: &[u8], limits: &HttpLimits) -> Result<Vec<(Key, Option<Value>)>, BodyRefusal> {
-    Ok(json::values(&decode(body)?, limits)?)
+pub fn values(body: &[u8], limits: &HttpLimits) -> Result<Vec<(Key, Change)>, BodyRefusal> {
+    Ok(json::changes(&decode(body)?, limits)?)
 }
 
 /// The keys of a body of `POST /read`.

@@ -5,10 +5,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use proptest::prelude::*;
 
 use super::common::view::{ValueBudget, time};
-use super::common::{headers, json, query};
+use super::common::{encoding, headers, json, query, ttl};
 use super::data::session;
 use super::*;
 use crate::causality::WallMs;
+use crate::replica::{Change, MAX_TTL_MS, Ttl};
 
 fn with(name: HeaderName, values: &[&str]) -> HeaderMap {
     values.iter().map(|value| (name.clone(), HeaderValue::from_str(value).unwrap())).collect()
@@ -42,13 +43,13 @@ proptest! {
         let limits = HttpLimits { key_bytes: 4, value_bytes: 4, entries: 3, ..HttpLimits::default() };
         let _ = json::keys(&body, &limits);
         let _ = json::flag(&body, "draining");
-        if let Ok(entries) = json::values(&body, &limits) {
+        if let Ok(entries) = json::changes(&body, &limits) {
             let said: serde_json::Value = serde_json::from_str(&body).unwrap();
             let said = said["values"].as_object().unwrap();
             prop_assert_eq!(entries.len(), said.len());
-            for (key, value) in entries {
+            for (key, change) in entries {
                 prop_assert!(!key.is_empty() && key.len() <= 4);
-                prop_assert_eq!(&said[&*key], &serde_json::Value::from(value.as_ref().and_then(|value| value.text())));
+                prop_assert_eq!(&said[&*key], &serde_json::Value::from(change.value().and_then(|value| value.text())));
             }
         }
     }
@@ -56,7 +57,7 @@ proptest! {
     #[test]
     fn a_broken_body_is_never_taken(cut in 0..32_usize) {
         let body = r#"{"values": {"a": "b", "c": null}}"#;
-        prop_assert!(json::values(&body[..cut], &HttpLimits::default()).is_err());
+        prop_assert!(json::changes(&body[..cut], &HttpLimits::default()).is_err());
     }
 }
 
@@ -150,4 +151,32 @@ fn a_long_text_is_repeated_cut_between_characters() {
     assert_eq!(problem::shown("short"), "short");
     let cut = problem::shown(&"ü".repeat(2000));
     assert!(cut.len() < 1100 && cut.ends_with('…'));
+}
+
+#[test]
+fn base64_is_taken_as_tools_print_it() {
+    for text in ["+/+//w==", "+/+//w", "-_-__w", "+/+/\r\n/w==\n"] {
+        assert_eq!(encoding::decode_base64(text).unwrap(), b"\xfb\xff\xbf\xff", "{text}");
+    }
+}
+
+#[test]
+fn a_time_to_live_is_rounded_up_to_milliseconds() {
+    for (seconds, millis) in [(1e-300, 1), (0.0011, 2), (2.007, 2_007), (315_619_200.0, MAX_TTL_MS)] {
+        assert_eq!(ttl::of_seconds(seconds), Some(Ttl::Millis(millis)));
+    }
+    assert_eq!(ttl::of_seconds(315_619_200.001), None);
+}
+
+#[test]
+fn an_add_has_the_time_to_live_of_its_request() {
+    // Generated clients send the fields that they don't use as empty ones.
+    for (more, ttl) in [
+        (r#""values": {}, "touch": []"#, None),
+        (r#""ttl": null"#, Some(Ttl::Unlimited)),
+        (r#""ttl": 1"#, Some(Ttl::Millis(1_000))),
+    ] {
+        let changes = json::changes(&format!(r#"{{{more}, "add": {{"n": 2.0}}}}"#), &HttpLimits::default());
+        assert_eq!(changes.unwrap(), [("n".into(), Change::Add(2, ttl))]);
+    }
 }

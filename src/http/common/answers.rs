@@ -65,12 +65,21 @@ impl AnswerMemory {
         bytes: usize,
         make: impl FnOnce() -> Result<Response, Problem> + Send + 'static,
     ) -> Result<Response, Problem> {
+        self.hold_response(self.scan(bytes, make).await?).await
+    }
+
+    /// Reads many keys on a blocking thread, in turn with other such requests. The values that are kept take at most `bytes`.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        read: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
         let turn = self.turn(bytes).await?;
-        let response = blocking(move || {
+        blocking(move || {
             let _turn = turn;
-            make()
-        });
-        self.hold_response(response.await?).await
+            read()
+        })
+        .await
     }
 
     /// Counts the memory of a piece of a stream. Waits up to `patience` for room.

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
-use axum::http::Method;
 use axum::http::header::{CONTENT_LENGTH, HeaderMap};
 use futures_util::StreamExt;
 use tokio::time::{Instant, timeout};
 
 use super::headers;
 use super::options::{HttpLimits, HttpOptions};
-use super::problem::{Kind, Problem};
+use super::problem::{Kind, Problem, shown};
 use crate::text;
 
 /// Memory that a parsed key, or key and value, takes besides its bytes.
@@ -46,6 +45,17 @@ pub(crate) const REFUSALS: &[Kind] = &[
     Kind::Overloaded,
 ];
 
+/// Why a body that is a value can be refused.
+pub(crate) const OF_VALUE: &[Kind] = &[
+    Kind::NotSupported,
+    Kind::UnsupportedContentEncoding,
+    Kind::RequestTooLarge,
+    Kind::ValueTooLong,
+    Kind::BodyTooSlow,
+    Kind::BadBody,
+    Kind::Overloaded,
+];
+
 /// Counts the bytes of all request bodies in memory.
 pub(crate) struct BodyMemory {
     options: Arc<HttpOptions>,
@@ -56,21 +66,32 @@ impl BodyMemory {
     pub(crate) fn new(options: Arc<HttpOptions>) -> Self {
         Self { options, in_use: AtomicUsize::new(0) }
     }
+
+    /// Counts the memory of entries that were not parsed from a body. Their keys have `bytes` in all.
+    pub(crate) fn hold_entries(&self, entries: usize, bytes: usize) -> Result<HeldBytes<'_>, Problem> {
+        let mut held = HeldBytes { memory: self, bytes: 0 };
+        held.add(bytes + entries * PART_BYTES)?;
+        Ok(held)
+    }
 }
 
-/// The unparsed JSON text of a request. Its memory counts until this value is dropped.
-pub(crate) struct BodyText<'a> {
+/// The unparsed body of a request. Its memory counts until this value is dropped.
+pub(crate) struct RequestBody<'a> {
     bytes: Bytes,
     held: HeldBytes<'a>,
 }
 
-impl<'a> BodyText<'a> {
-    /// Decodes the text.
+impl<'a> RequestBody<'a> {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Decodes the body as text.
     pub(crate) fn as_str(&self) -> Result<Cow<'_, str>, Problem> {
         decode(&self.bytes)
     }
 
-    /// Drops the text, of which `parts` entries were parsed. Returns a value that counts the memory of these entries.
+    /// Drops the body, of which `parts` entries were parsed. Returns a value that counts the memory of these entries.
     pub(crate) fn made_into(self, parts: usize) -> Result<HeldBytes<'a>, Problem> {
         let Self { bytes, mut held } = self;
         drop(bytes);
@@ -90,14 +111,29 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
 }
 
 /// Reads a body that must be JSON, without parsing it.
-pub(crate) async fn json<'a>(memory: &'a BodyMemory, request: Request) -> Result<BodyText<'a>, Problem> {
+pub(crate) async fn json<'a>(memory: &'a BodyMemory, request: Request) -> Result<RequestBody<'a>, Problem> {
     let (parts, body) = request.into_parts();
-    accept(memory, &parts.method, &parts.headers)?;
+    headers::json_body(&parts.method, &parts.headers)?;
+    let limit = SizeLimit { bytes: memory.options.limits.request_bytes, value_of: None };
+    limit.check_announced(&parts.headers)?;
+    timeout(memory.options.body_timeout, collect(memory, body, limit)).await.map_err(|_| timed_out(memory))?
+}
+
+/// Reads a body that is the value of `key`, whatever its content type.
+pub(crate) async fn value<'a>(memory: &'a BodyMemory, request: Request, key: &str) -> Result<RequestBody<'a>, Problem> {
+    let (parts, body) = request.into_parts();
+    headers::raw_body(&parts.headers)?;
+    let HttpLimits { value_bytes, request_bytes, .. } = memory.options.limits;
+    let limit =
+        SizeLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
+    limit.check_announced(&parts.headers)?;
+    timeout(memory.options.body_timeout, collect(memory, body, limit)).await.map_err(|_| timed_out(memory))?
+}
+
+fn timed_out(memory: &BodyMemory) -> Problem {
     let limit = memory.options.body_timeout;
-    timeout(limit, collect(memory, body)).await.map_err(|_| {
-        let detail = format!("the body did not arrive within {} ms", limit.as_millis());
-        Problem::new(Kind::BodyTooSlow, detail).with("limit", limit.as_secs_f64())
-    })?
+    let detail = format!("the body did not arrive within {} ms", limit.as_millis());
+    Problem::new(Kind::BodyTooSlow, detail).with("limit", limit.as_secs_f64())
 }
 
 /// Returns the announced length of a large body; `None` for a short one, and for one over the size limit.
@@ -109,16 +145,31 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// Checks the headers before the body is read. A client that sent `Expect` need not send a body that is refused here.
-fn accept(memory: &BodyMemory, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
-    headers::json_body(method, headers)?;
-    match length(headers) {
-        Some(length) if length > memory.options.limits.request_bytes => Err(too_large(memory)),
-        _ => Ok(()),
+#[derive(Clone, Copy)]
+struct SizeLimit<'a> {
+    bytes: usize,
+    /// The key, if this is the limit of values and not that of requests.
+    value_of: Option<&'a str>,
+}
+
+impl SizeLimit<'_> {
+    /// Checks `Content-Length`. A client that sent `Expect` need not send a body that is refused here.
+    fn check_announced(self, headers: &HeaderMap) -> Result<(), Problem> {
+        if length(headers).is_some_and(|length| length > self.bytes) { Err(self.exceeded()) } else { Ok(()) }
+    }
+
+    fn exceeded(self) -> Problem {
+        let limit = self.bytes;
+        let Some(key) = self.value_of else {
+            return Problem::new(Kind::RequestTooLarge, format!("a request has at most {limit} bytes"))
+                .with("limit", limit);
+        };
+        let detail = format!("the value of the key '{}' is over the limit of {limit} bytes", shown(key));
+        Problem::new(Kind::ValueTooLong, detail).about(key).with("limit", limit)
     }
 }
 
-async fn collect(memory: &BodyMemory, body: Body) -> Result<BodyText<'_>, Problem> {
+async fn collect<'a>(memory: &'a BodyMemory, body: Body, limit: SizeLimit<'_>) -> Result<RequestBody<'a>, Problem> {
     let mut held = HeldBytes { memory, bytes: 0 };
     let mut frames = body.into_data_stream();
     let mut first = Bytes::new();
@@ -134,8 +185,8 @@ async fn collect(memory: &BodyMemory, body: Body) -> Result<BodyText<'_>, Proble
             }
         };
         let frame = frame.map_err(|_| Problem::new(Kind::BadBody, "the body could not be read to its end"))?;
-        if held.bytes + frame.len() > memory.options.limits.request_bytes {
-            return Err(too_large(memory));
+        if held.bytes + frame.len() > limit.bytes {
+            return Err(limit.exceeded());
         }
         held.add(frame.len())?;
         slow.check(memory, frame.len())?;
@@ -150,7 +201,7 @@ async fn collect(memory: &BodyMemory, body: Body) -> Result<BodyText<'_>, Proble
         }
     }
     let bytes = if rest.is_empty() { first } else { rest.into() };
-    Ok(BodyText { bytes, held })
+    Ok(RequestBody { bytes, held })
 }
 
 /// Measures how fast a body arrives.
@@ -182,11 +233,6 @@ impl BodyProgress {
         );
         Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", SLOW_BYTES))
     }
-}
-
-fn too_large(memory: &BodyMemory) -> Problem {
-    let limit = memory.options.limits.request_bytes;
-    Problem::new(Kind::RequestTooLarge, format!("a request has at most {limit} bytes")).with("limit", limit)
 }
 
 /// Counts the memory of a body, or of the entries parsed from it, until this value is dropped.

@@ -15,6 +15,6 @@ impl FetchSize {
     }
 }
 
-pub(crate) fn value_bytes(found: &[(String, Siblings)]) -> usize {
+fn value_bytes(found: &[(String, Siblings)]) -> usize {
     found.iter().flat_map(|(_, siblings)| siblings.iter()).map(|sibling| sibling.value.size()).sum()
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::header::{
-    ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, TRANSFER_ENCODING,
+    ACCEPT, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
+    TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use xxhash_rust::xxh3::xxh3_128;
@@ -13,6 +14,7 @@ use crate::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 
 pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causeway-siblings");
+pub(crate) const CAUSEWAY_EXPIRES: HeaderName = HeaderName::from_static("causeway-expires");
 /// Marks an answer that may lack older writes, because a state transfer to this node is under way.
 pub(crate) const CAUSEWAY_CATCHING_UP: HeaderName = HeaderName::from_static("causeway-catching-up");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -78,8 +80,7 @@ fn quality(part: &str, name: &str) -> Option<f32> {
     Some(q.map_or(1.0, |q| q.parse().unwrap_or(0.0)))
 }
 
-/// Refuses a body that is compressed or not declared as JSON.
-pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+fn uncompressed(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(CONTENT_ENCODING).iter().map(HeaderValue::as_bytes);
     // The server has already decoded the chunks. Other codings may be below them.
     let on_the_way = headers.get_all(TRANSFER_ENCODING).iter().flat_map(|value| value.as_bytes().split(|b| *b == b','));
@@ -89,6 +90,21 @@ pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Prob
     {
         return Err(Problem::new(Kind::UnsupportedContentEncoding, "the body must not be compressed"));
     }
+    Ok(())
+}
+
+/// Refuses a body that is compressed or only a part of a value.
+pub(crate) fn raw_body(headers: &HeaderMap) -> Result<(), Problem> {
+    if headers.contains_key(CONTENT_RANGE) {
+        let detail = "writes take no Content-Range; send the whole value";
+        return Err(Problem::new(Kind::NotSupported, detail).with("header", "Content-Range"));
+    }
+    uncompressed(headers)
+}
+
+/// Refuses a body that is compressed or not declared as JSON.
+pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+    uncompressed(headers)?;
     let mut types = headers.get_all(CONTENT_TYPE).iter();
     if let (Some(given), None) = (types.next(), types.next())
         && given.to_str().is_ok_and(is_json)

@@ -4,15 +4,18 @@
 //! A body that is not JSON is `400`, wherever it is broken. So the parser notes other violations and continues. Of
 //! several, it reports the first.
 
+mod changes;
+
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+pub(crate) use self::changes::changes;
 use super::options::HttpLimits;
-use super::problem::{Kind, Problem, shown};
-use crate::replica::{Key, Value};
+use super::problem::{Kind, Problem, key_too_long, shown};
+use crate::replica::Key;
 
 /// Why the JSON of a request can be refused.
 pub(crate) const REFUSALS: &[Kind] = &[
@@ -32,18 +35,15 @@ pub(crate) const REFUSALS: &[Kind] = &[
 pub(crate) const OF_FLAG: &[Kind] =
     &[Kind::NotJson, Kind::BadUtf8, Kind::WrongType, Kind::UnknownField, Kind::MissingField, Kind::DuplicateField];
 
-/// The entries of `{"values": {"key": "value", "gone": null}}`.
-pub(crate) fn values(text: &str, limits: &HttpLimits) -> Result<Vec<(Key, Option<Value>)>, Problem> {
-    let findings = JsonFindings::default();
-    let entries = only_field(text, "values", WriteEntries { limits, findings: &findings }, &findings)?;
-    distinct(entries.iter().map(|(key, _)| key))?;
-    Ok(entries)
-}
-
 /// The keys of `{"keys": ["key", "other"]}`.
 pub(crate) fn keys(text: &str, limits: &HttpLimits) -> Result<Vec<Key>, Problem> {
     let findings = JsonFindings::default();
-    let keys = only_field(text, "keys", ReadKeys { limits, findings: &findings }, &findings)?;
+    // A key that is too long for a write here may have come from another node.
+    let list = KeyList { name: "keys", max_bytes: usize::MAX, limits, findings: &findings };
+    let keys = field(text, list.name, list, &findings)?;
+    if keys.is_empty() {
+        return Err(no_entries(list.name));
+    }
     distinct(keys.iter())?;
     Ok(keys)
 }
@@ -68,16 +68,8 @@ fn distinct<'a>(keys: impl ExactSizeIterator<Item = &'a Key>) -> Result<(), Prob
     Ok(())
 }
 
-/// Parses an object that has the one field `name`, which must not be empty.
-fn only_field<S, T>(text: &str, name: &'static str, content: S, findings: &JsonFindings) -> Result<Vec<T>, Problem>
-where
-    S: JsonShape<Out = Vec<T>> + Copy,
-{
-    let items = field(text, name, content, findings)?;
-    match items.is_empty() {
-        true => Err(Problem::new(Kind::NoEntries, format!("'{name}' is empty")).with("field", name)),
-        false => Ok(items),
-    }
+fn no_entries(name: &'static str) -> Problem {
+    Problem::new(Kind::NoEntries, format!("'{name}' is empty")).with("field", name)
 }
 
 /// Parses an object that has the one field `name`.
@@ -87,12 +79,18 @@ fn field<S: JsonShape + Copy>(
     content: S,
     findings: &JsonFindings,
 ) -> Result<S::Out, Problem> {
-    let mut parser = serde_json::Deserializer::from_str(text);
-    let parsed = AnyValue(SetBody { name, content, findings }).deserialize(&mut parser);
-    let content = parsed.and_then(|content| parser.end().map(|()| content)).map_err(|error| not_json(&error, text))?;
-    findings.told(name)?;
+    let content = parse(text, SingleField { name, content, findings }, &[name], findings)?;
     let missing = || Problem::new(Kind::MissingField, format!("the field '{name}' is missing")).with("field", name);
     content.ok_or_else(missing)
+}
+
+/// Parses a request that may have these fields.
+fn parse<S: JsonShape>(text: &str, shape: S, fields: &[&str], findings: &JsonFindings) -> Result<S::Out, Problem> {
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let parsed = AnyValue(shape).deserialize(&mut parser);
+    let content = parsed.and_then(|content| parser.end().map(|()| content)).map_err(|error| not_json(&error, text))?;
+    findings.told(fields)?;
+    Ok(content)
 }
 
 fn not_json(error: &serde_json::Error, text: &str) -> Problem {
@@ -168,24 +166,73 @@ impl JsonFindings {
     }
 
     /// Returns the first violation, if any. Unknown fields go first, because a misspelt field explains a missing one.
-    fn told(&self, known: &'static str) -> Result<(), Problem> {
+    fn told(&self, known: &[&str]) -> Result<(), Problem> {
         let unknown = self.unknown.take();
         if !unknown.is_empty() {
-            let detail = format!("there is no field '{}'; this call takes the field '{known}'", unknown.join("', '"));
+            let (fields, known) = (if known.len() == 1 { "field" } else { "fields" }, known.join("', '"));
+            let detail =
+                format!("there is no field '{}'; this call takes the {fields} '{known}'", unknown.join("', '"));
             return Err(Problem::new(Kind::UnknownField, detail).with("fields", unknown));
         }
         self.first.take().map_or(Ok(()), Err)
     }
 }
 
+/// Reads the names of a request's fields.
+struct Fields<'a> {
+    known: &'a [&'static str],
+    /// One bit for each known field.
+    seen: u32,
+    findings: &'a JsonFindings,
+}
+
+impl<'a> Fields<'a> {
+    fn new(known: &'a [&'static str], findings: &'a JsonFindings) -> Self {
+        Self { known, seen: 0, findings }
+    }
+
+    /// Returns the next field, whose value the caller must read. Notes and skips unknown and duplicate fields.
+    fn next<'de, A: MapAccess<'de>>(&mut self, map: &mut A) -> Result<Option<&'static str>, A::Error> {
+        while let Some(name) = map.next_key_seed(AnyValue(&mut *self))? {
+            if name.is_some() {
+                return Ok(name);
+            }
+            map.next_value::<IgnoredAny>()?;
+        }
+        Ok(None)
+    }
+}
+
+impl JsonShape for &mut Fields<'_> {
+    type Out = Option<&'static str>;
+
+    fn other(self, _: &'static str) -> Self::Out {
+        None
+    }
+
+    fn text(self, name: &str) -> Self::Out {
+        let Some(index) = self.known.iter().position(|known| *known == name) else {
+            self.findings.unknown_field(name);
+            return None;
+        };
+        if self.seen & (1 << index) != 0 {
+            let detail = format!("the field '{name}' is given more than once");
+            self.findings.note(|| Problem::new(Kind::DuplicateField, detail).with("field", name));
+            return None;
+        }
+        self.seen |= 1 << index;
+        Some(self.known[index])
+    }
+}
+
 /// A request: an object with the single field `name`.
-struct SetBody<'a, S> {
+struct SingleField<'a, S> {
     name: &'static str,
     content: S,
     findings: &'a JsonFindings,
 }
 
-impl<S: JsonShape + Copy> JsonShape for SetBody<'_, S> {
+impl<S: JsonShape + Copy> JsonShape for SingleField<'_, S> {
     type Out = Option<S::Out>;
 
     fn other(self, found: &'static str) -> Self::Out {
@@ -195,17 +242,9 @@ impl<S: JsonShape + Copy> JsonShape for SetBody<'_, S> {
 
     fn map<'de, A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Out, A::Error> {
         let mut content = None;
-        while let Some(name) = map.next_key::<String>()? {
-            if name != self.name {
-                self.findings.unknown_field(&name);
-            } else if content.is_some() {
-                let detail = format!("the field '{name}' is given more than once");
-                self.findings.note(|| Problem::new(Kind::DuplicateField, detail).with("field", name));
-            } else {
-                content = Some(map.next_value_seed(AnyValue(self.content))?);
-                continue;
-            }
-            map.next_value::<IgnoredAny>()?;
+        let mut fields = Fields::new(std::slice::from_ref(&self.name), self.findings);
+        while fields.next(&mut map)?.is_some() {
+            content = Some(map.next_value_seed(AnyValue(self.content))?);
         }
         Ok(content)
     }
@@ -231,62 +270,27 @@ impl JsonShape for Flag<'_> {
     }
 }
 
-/// The entries of a write.
+/// The array of keys in the field `name`.
 #[derive(Clone, Copy)]
-struct WriteEntries<'a> {
+struct KeyList<'a> {
+    name: &'static str,
+    max_bytes: usize,
     limits: &'a HttpLimits,
     findings: &'a JsonFindings,
 }
 
-impl JsonShape for WriteEntries<'_> {
-    type Out = Vec<(Key, Option<Value>)>;
-
-    fn other(self, found: &'static str) -> Self::Out {
-        self.findings.wrong_type("'values'", "an object", found);
-        Vec::new()
-    }
-
-    fn map<'de, A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Out, A::Error> {
-        let Self { limits, findings } = self;
-        let mut entries = Vec::new();
-        while let Some(key) = map.next_key_seed(AnyValue(OneKey { max_bytes: limits.key_bytes, findings }))? {
-            match key {
-                Some(key) if entries.len() < limits.entries => {
-                    let value = map.next_value_seed(AnyValue(OneValue { key: &key, limits, findings }))?;
-                    entries.push((key, value));
-                }
-                kept => {
-                    if kept.is_some() {
-                        findings.too_many(limits);
-                    }
-                    map.next_value::<IgnoredAny>()?;
-                }
-            }
-        }
-        Ok(entries)
-    }
-}
-
-/// The keys of a read.
-#[derive(Clone, Copy)]
-struct ReadKeys<'a> {
-    limits: &'a HttpLimits,
-    findings: &'a JsonFindings,
-}
-
-impl JsonShape for ReadKeys<'_> {
+impl JsonShape for KeyList<'_> {
     type Out = Vec<Key>;
 
     fn other(self, found: &'static str) -> Self::Out {
-        self.findings.wrong_type("'keys'", "an array", found);
+        self.findings.wrong_type(&format!("'{}'", self.name), "an array", found);
         Vec::new()
     }
 
     fn list<'de, A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Out, A::Error> {
-        let Self { limits, findings } = self;
+        let Self { max_bytes, limits, findings, .. } = self;
         let mut keys = Vec::new();
-        // A key that is too long for a write here may have come from another node.
-        while let Some(key) = list.next_element_seed(AnyValue(OneKey { max_bytes: usize::MAX, findings }))? {
+        while let Some(key) = list.next_element_seed(AnyValue(OneKey { max_bytes, findings }))? {
             match key {
                 Some(key) if keys.len() < limits.entries => keys.push(key),
                 Some(_) => findings.too_many(limits),
@@ -312,53 +316,15 @@ impl JsonShape for OneKey<'_> {
     }
 
     fn text(self, key: &str) -> Self::Out {
-        let (length, limit) = (key.len(), self.max_bytes);
         if key.is_empty() {
             self.findings.note(|| Problem::new(Kind::EmptyKey, "a key is empty").about(key));
             return None;
         }
-        if length > limit {
-            let detail = format!("the key has {length} bytes, the limit is {limit}");
-            self.findings.note(|| Problem::new(Kind::KeyTooLong, detail).about(key).with("limit", limit));
+        if key.len() > self.max_bytes {
+            self.findings.note(|| key_too_long(key, self.max_bytes));
             return None;
         }
         Some(key.into())
-    }
-}
-
-/// The value of `key`; `None` deletes the key, or the value is invalid.
-struct OneValue<'a> {
-    key: &'a str,
-    limits: &'a HttpLimits,
-    findings: &'a JsonFindings,
-}
-
-impl JsonShape for OneValue<'_> {
-    type Out = Option<Value>;
-
-    fn other(self, found: &'static str) -> Self::Out {
-        self.findings.note(|| {
-            let detail = format!("the value of the key '{}' must be a string or null, not {found}", shown(self.key));
-            Problem::new(Kind::WrongType, detail).about(self.key).with("found", found)
-        });
-        None
-    }
-
-    fn text(self, value: &str) -> Self::Out {
-        let (length, limit) = (value.len(), self.limits.value_bytes);
-        if length > limit {
-            self.findings.note(|| {
-                let detail =
-                    format!("the value of the key '{}' has {length} bytes, the limit is {limit}", shown(self.key));
-                Problem::new(Kind::ValueTooLong, detail).about(self.key).with("limit", limit)
-            });
-            return None;
-        }
-        Some(value.into())
-    }
-
-    fn null(self) -> Self::Out {
-        None
     }
 }
 
@@ -371,6 +337,14 @@ trait JsonShape: Sized {
 
     fn flag(self, _: bool) -> Self::Out {
         self.other("a boolean")
+    }
+
+    fn integer(self, value: i64) -> Self::Out {
+        self.number(value as f64)
+    }
+
+    fn number(self, _: f64) -> Self::Out {
+        self.other("a number")
     }
 
     fn text(self, _: &str) -> Self::Out {
@@ -413,16 +387,19 @@ impl<'de, S: JsonShape> Visitor<'de> for AnyValue<S> {
         Ok(self.0.flag(value))
     }
 
-    fn visit_i64<E: Error>(self, _: i64) -> Result<S::Out, E> {
-        Ok(self.0.other("a number"))
+    fn visit_i64<E: Error>(self, value: i64) -> Result<S::Out, E> {
+        Ok(self.0.integer(value))
     }
 
-    fn visit_u64<E: Error>(self, _: u64) -> Result<S::Out, E> {
-        Ok(self.0.other("a number"))
+    fn visit_u64<E: Error>(self, value: u64) -> Result<S::Out, E> {
+        Ok(match i64::try_from(value) {
+            Ok(value) => self.0.integer(value),
+            Err(_) => self.0.number(value as f64),
+        })
     }
 
-    fn visit_f64<E: Error>(self, _: f64) -> Result<S::Out, E> {
-        Ok(self.0.other("a number"))
+    fn visit_f64<E: Error>(self, value: f64) -> Result<S::Out, E> {
+        Ok(self.0.number(value))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<S::Out, E> {

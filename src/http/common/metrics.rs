@@ -25,7 +25,7 @@ use super::routes::{PATHS, route};
 
 /// Any other method or path is counted under this name.
 const OTHER: &str = "other";
-const METHODS: [&str; 5] = ["GET", "PATCH", "POST", "HEAD", "PUT"];
+const METHODS: [&str; 6] = ["GET", "PATCH", "POST", "HEAD", "PUT", "DELETE"];
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// Why access control refuses requests.

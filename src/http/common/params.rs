@@ -60,6 +60,66 @@ impl IntoParams for PageOfKeys {
     }
 }
 
+/// `replaces`.
+pub(crate) struct ReplacesParam;
+
+impl IntoParams for ReplacesParam {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let description = "`held`: all that this node holds for these keys; the default without `Causal-Context`. \
+            `seen`: only what the client has seen; needs `Causal-Context`, and is then the default";
+        vec![optional(ParameterIn::Query, "replaces", description, text().enum_values(Some(["held", "seen"])))]
+    }
+}
+
+/// `ttl`.
+pub(crate) struct TtlParam;
+
+impl IntoParams for TtlParam {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let description = "The value expires after so many seconds; by default, never.";
+        vec![optional(ParameterIn::Query, "ttl", description, bounded("Ttl"))]
+    }
+}
+
+/// `values` of a read.
+pub(crate) struct Base64Values;
+
+impl IntoParams for Base64Values {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let description = "`base64`: the answer is JSON, and has all values in base64, whether they are text or not.";
+        vec![optional(ParameterIn::Query, "values", description, text().enum_values(Some(["base64"])))]
+    }
+}
+
+/// `values` and `resolve` of a list of keys.
+pub(crate) struct ListedValues;
+
+impl IntoParams for ListedValues {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let description =
+            "`true`: list one value of each key, in base64 if it is not text. `base64`: always in base64.";
+        vec![
+            optional(ParameterIn::Query, "values", description, text().enum_values(Some(["false", "true", "base64"]))),
+            optional(
+                ParameterIn::Query,
+                "resolve",
+                "Which sibling to show; default `arrival`",
+                text().enum_values(Some(["arrival", "newest"])),
+            ),
+        ]
+    }
+}
+
+/// `key` in a path.
+pub(crate) struct KeyInPath;
+
+impl IntoParams for KeyInPath {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let description = "The key, percent-encoded. Slashes need no encoding, and `+` is a plus sign.";
+        vec![required(ParameterIn::Path, "key", description, text().min_length(Some(1)).examples(["greeting"]).into())]
+    }
+}
+
 /// `dot` in a path.
 pub(crate) struct DotInPath;
 

@@ -1,7 +1,7 @@
 //! Problems: every way in which a request can be refused, as `application/problem+json` (RFC 9457).
 //!
 //! A [`Kind`] is a stable `type` with its title and status; `docs/http-api.md` lists them all. The only
-//! refusal that is not one of these is the plain `404` of `GET /read`.
+//! refusal that is not one of these is the plain `404` of a key without a value.
 
 mod kind;
 
@@ -104,6 +104,11 @@ impl Problem {
     pub(crate) fn about(self, key: &str) -> Self {
         self.with("key", shown(key))
     }
+}
+
+pub(crate) fn key_too_long(key: &str, limit: usize) -> Problem {
+    let detail = format!("the key has {} bytes, the limit is {limit}", key.len());
+    Problem::new(Kind::KeyTooLong, detail).about(key).with("limit", limit)
 }
 
 /// Returns a client's text as an answer may repeat it: cut if it is long.

@@ -57,16 +57,19 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
     if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
         return Ok(Cow::Borrowed(text));
     }
+    Ok(Cow::Owned(percent_decoded(&text.replace('+', " "), "query")?.into_owned()))
+}
+
+/// Decodes a piece of a URL. `part` names its place, for messages.
+pub(crate) fn percent_decoded<'a>(text: &'a str, part: &str) -> Result<Cow<'a, str>, Problem> {
     // The decoder keeps a stray '%'. The request would then be about another key than the one meant.
     let stray = text.split('%').skip(1).any(|rest| !matches!(rest.as_bytes(), [a, b, ..] if is_hex(*a) && is_hex(*b)));
     if stray {
-        return Err(Problem::new(Kind::BadQuery, "a '%' in the query is not followed by two hex digits"));
+        let detail = format!("a '%' in the {part} is not followed by two hex digits; write a percent sign as %25");
+        return Err(Problem::new(Kind::BadQuery, detail));
     }
-    let spaced = text.replace('+', " ");
-    let decoded = percent_decode_str(&spaced)
-        .decode_utf8()
-        .map_err(|_| Problem::new(Kind::BadQuery, "the query is not UTF-8 after percent-decoding"))?;
-    Ok(Cow::Owned(decoded.into_owned()))
+    let decoded = percent_decode_str(text).decode_utf8();
+    decoded.map_err(|_| Problem::new(Kind::BadQuery, format!("the {part} is not UTF-8 after percent-decoding")))
 }
 
 fn is_hex(byte: u8) -> bool {

@@ -150,7 +150,8 @@ pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
         Kind::WrongType => &["key", "expected", "found", "line", "column"],
         Kind::UnknownField => &["fields"],
         Kind::MissingField | Kind::DuplicateField | Kind::NoEntries => &["field"],
-        Kind::DuplicateKey | Kind::EmptyKey => &["key"],
+        Kind::DuplicateKey | Kind::EmptyKey | Kind::NotACounter => &["key"],
+        Kind::NotSupportedYet => &["node", "address"],
         Kind::InsufficientStorage => &["free", "limit"],
         Kind::ContextNotReached => &["lacking"],
         _ => &[],
@@ -161,6 +162,7 @@ fn member_schema(name: &str) -> Value {
     match name {
         "limit" => json!({"type": "number"}),
         "line" | "column" | "siblings" | "peer" | "free" => json!({"type": "integer"}),
+        "node" => json!({"type": ["integer", "null"]}),
         "fields" | "not_asked" => json!({"type": "array", "items": {"type": "string"}}),
         "lacking" => json!({"type": "array", "items": {
             "type": "object",

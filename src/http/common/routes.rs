@@ -7,6 +7,9 @@ use crate::security::auth::Scope;
 pub(crate) const READ: &str = "/read";
 pub(crate) const SET: &str = "/set";
 pub(crate) const KEYS: &str = "/keys";
+pub(crate) const KEY: &str = "/keys/{key}";
+/// In [`KEY`], the key is all that follows this, slashes included.
+pub(crate) const BEFORE_KEY: &str = "/keys/";
 pub(crate) const CONFLICTS: &str = "/conflicts";
 pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
@@ -39,7 +42,9 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
     let is_seen = matches!(*method, Method::GET | Method::HEAD);
     match route(path).map(|route| PATHS[route]) {
         Some(LIVEZ | READYZ | OPENAPI) => RequiredScope::Nothing,
-        Some(READ | KEYS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
+        Some(KEY) if !is_seen => RequiredScope::ForSome(Scope::Write),
+        Some(KEYS) if method == Method::DELETE => RequiredScope::ForSome(Scope::Write),
+        Some(READ | KEYS | KEY | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
         Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
@@ -54,6 +59,7 @@ pub(crate) const PATHS: &[&str] = &[
     READ,
     SET,
     KEYS,
+    KEY,
     CONFLICTS,
     FINGERPRINT,
     BACKUP,
@@ -73,9 +79,13 @@ pub(crate) const PATHS: &[&str] = &[
 
 /// Returns the index in [`PATHS`] of a path's route.
 pub(crate) fn route(path: &str) -> Option<usize> {
-    PATHS.iter().position(|route| match route.split_once('{') {
-        None => *route == path,
-        // The route ends in a parameter.
-        Some((before, _)) => path.strip_prefix(before).is_some_and(|rest| !rest.is_empty() && !rest.contains('/')),
-    })
+    let parameter = |before| path.strip_prefix(before).filter(|rest: &&str| !rest.is_empty());
+    let route = if parameter(BEFORE_KEY).is_some() {
+        KEY
+    } else if parameter("/writes/").is_some_and(|dot| !dot.contains('/')) {
+        WRITES
+    } else {
+        path
+    };
+    PATHS.iter().position(|known| *known == route)
 }

@@ -55,7 +55,8 @@ impl Tracing {
         let method = known_method(request.method());
         let route = routes::route(request.uri().path()).map(|index| PATHS[index]);
         let name = [method.unwrap_or("HTTP"), route.unwrap_or_default()].join(" ");
-        // The query is left out: keys may be private, and more people can see traces than the store.
+        // Keys and the query are left out: they may be private, and more people can see traces than the store.
+        let path = if route == Some(routes::KEY) { routes::KEY } else { request.uri().path() };
         let span = info_span!(
             "request",
             otel.name = name.trim_end(),
@@ -65,7 +66,7 @@ impl Tracing {
             http.request.method_original = method.is_none().then(|| request.method().as_str()),
             http.response.status_code = Empty,
             http.route = route,
-            url.path = request.uri().path(),
+            url.path = path,
             url.scheme = self.scheme,
             error.type = Empty,
             causeway.dot = Empty,

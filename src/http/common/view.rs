@@ -1,6 +1,8 @@
 //! The JSON form of siblings, and the choice of the sibling that a read shows.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -9,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, token_value};
+use super::encoding::{EncodedValue, Encoding};
+use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, CAUSEWAY_EXPIRES, token_value};
 use super::problem::Problem;
 use super::query::bad_value;
 use crate::causality::{Dot, WallMs};
@@ -58,12 +61,13 @@ impl Resolve {
     }
 }
 
-/// The siblings of a key. The one that a plain answer shows comes first. Those over the size limit are left out.
+/// The siblings of a key. The one that a plain answer shows comes first.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct KeySiblings<'a> {
-    key: &'a str,
+    #[schema(value_type = String)]
+    key: Cow<'a, str>,
     siblings: Vec<SiblingView>,
-    /// How many siblings were left out.
+    /// How many siblings were left out: those over the size limit and, without `values=base64`, those that are not text.
     #[serde(skip_serializing_if = "is_zero")]
     left_out: usize,
 }
@@ -73,28 +77,45 @@ fn is_zero(count: &usize) -> bool {
 }
 
 impl<'a> KeySiblings<'a> {
-    pub(crate) fn new(key: &'a str, siblings: &Siblings, resolve: Resolve, room: &mut ValueBudget) -> Self {
-        let fitting = resolve.ordered(siblings).into_iter().take_while(|sibling| room.takes(sibling.value.size()));
-        let shown: Vec<SiblingView> = fitting.map(SiblingView::from).collect();
+    /// Returns `None` if there are siblings to show, but there is no room for any.
+    pub(crate) fn new(
+        key: Cow<'a, str>,
+        siblings: &Siblings,
+        resolve: Resolve,
+        encoding: Encoding,
+        room: &mut ValueBudget,
+    ) -> Option<Self> {
+        let mut wanted = resolve.ordered(siblings);
+        wanted.retain(|sibling| encoding.can_express(&sibling.value));
+        let fitting = wanted.iter().take_while(|sibling| room.takes(sibling.value.size()));
+        let shown: Vec<_> = fitting.map(|sibling| SiblingView::new(sibling, encoding)).collect();
         let left_out = siblings.len() - shown.len();
-        Self { key, siblings: shown, left_out }
+        (wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out })
     }
 
     pub(crate) fn key(&self) -> &str {
-        self.key
-    }
-
-    /// Whether the key has siblings, but there was no room for any.
-    pub(crate) fn shows_nothing_of_some(&self) -> bool {
-        self.siblings.is_empty() && self.left_out > 0
+        &self.key
     }
 }
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = Sibling)]
 struct SiblingView {
+    /// The value, unless `base64` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
-    value: String,
+    value: Option<Arc<str>>,
+    /// The value in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    base64: Option<String>,
+    /// When the value expires; missing if it never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, format = DateTime)]
+    expires_at: Option<String>,
+    /// Whether the value is the sum of a counter; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    counter: bool,
     /// The name of the write.
     dot: String,
     /// The node that accepted the write.
@@ -105,10 +126,14 @@ struct SiblingView {
     arrival: u64,
 }
 
-impl From<&Sibling> for SiblingView {
-    fn from(sibling: &Sibling) -> Self {
+impl SiblingView {
+    fn new(sibling: &Sibling, encoding: Encoding) -> Self {
+        let EncodedValue { text, base64 } = encoding.encode(&sibling.value);
         Self {
-            value: sibling.value.text().unwrap_or_default().into(),
+            value: text,
+            base64,
+            expires_at: sibling.expiry.end().map(time),
+            counter: sibling.value.counter().is_some(),
             dot: sibling.dot.to_string(),
             node: sibling.dot.origin.node.0,
             written_at: time(sibling.hlc.wall()),
@@ -144,6 +169,13 @@ const LAST_MS: u64 = 253_402_300_799_999;
 /// Formats a time as RFC 3339 in UTC, with milliseconds.
 pub(crate) fn time(at: WallMs) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at.0.min(LAST_MS))).to_string()
+}
+
+/// Adds the header `Causeway-Expires`, if there is an expiry.
+pub(crate) fn mark_expiry(headers: &mut HeaderMap, expires: Option<WallMs>) {
+    if let Some(at) = expires {
+        headers.insert(CAUSEWAY_EXPIRES, HeaderValue::try_from(time(at)).expect("a time is ASCII"));
+    }
 }
 
 /// Returns a version vector for JSON: for each origin, the last of its ops.

@@ -5,11 +5,11 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::KeyRange;
+use super::paging::{self, KeyRange};
 use super::{DataState, SharedDataState, session};
 use crate::http::common::access::KeyAccess;
-use crate::http::common::fetch_size::value_bytes;
-use crate::http::common::params::{PageOfKeys, SessionHeaders};
+use crate::http::common::encoding::Encoding;
+use crate::http::common::params::{Base64Values, PageOfKeys, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
@@ -26,10 +26,6 @@ struct ConflictsPage<'a> {
     next: Option<&'a str>,
 }
 
-/// The most keys that are fetched at once. A step never fetches more than were found already, because a key with many
-/// siblings of a megabyte can fill an answer alone.
-const MAX_STEP: usize = 16;
-
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
 
 /// List the keys that have several siblings
@@ -40,6 +36,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
     params(
         PageOfKeys,
         SessionHeaders,
+        Base64Values,
     ),
     responses(
         (
@@ -53,30 +50,32 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 )]
 pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let access = KeyAccess::of(request.extensions());
-    let wanted = KeyRange::of(&state, request.uri(), request.headers(), access).await?;
-    state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, wanted)).await
+    let [prefix, after, limit, values] = query::params(request.uri().query(), ["prefix", "after", "limit", "values"])?;
+    let encoding = Encoding::of(values.as_deref())?;
+    let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
+    state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, wanted, encoding)).await
 }
 
-fn page(state: &DataState, KeyRange { prefix, mut after, limit }: KeyRange) -> Result<Response, Problem> {
+fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
     let transfer = IncomingTransfer::of(&state.node);
-    let snapshot = state.node.snapshot()?;
-    let mut found = Vec::new();
-    let mut bytes = 0;
-    // Fetches one key more than the page shows, to know whether another page follows, but not more than there is room
-    // for.
-    while found.len() <= limit && bytes <= state.options.limits.answer_bytes {
-        let count = found.len().clamp(1, MAX_STEP).min(limit + 1 - found.len());
-        let step = snapshot.conflicts(&prefix, after.as_deref(), count)?;
-        let Some((last, _)) = step.last() else { break };
-        after = Some(last.clone());
-        bytes += value_bytes(&step);
-        found.extend(step);
-    }
+    let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut room = ValueBudget::new(state.options.limits.answer_bytes);
-    let views =
-        found.iter().take(limit).map(|(key, siblings)| KeySiblings::new(key, siblings, Resolve::All, &mut room));
-    let shown: Vec<KeySiblings> = views.take_while(|view| !view.shows_nothing_of_some()).collect();
-    let more = shown.len() < found.len() || !snapshot.conflicts(&prefix, after.as_deref(), 1)?.is_empty();
+    let (mut shown, mut more) = (Vec::new(), false);
+    for found in paging::conflicts(&*snapshot, range) {
+        let (key, siblings) = found?;
+        let siblings = siblings.live(now);
+        if siblings.len() < 2 {
+            continue;
+        }
+        if shown.len() < limit
+            && let Some(view) = KeySiblings::new(key.into(), &siblings, Resolve::All, encoding, &mut room)
+        {
+            shown.push(view);
+        } else {
+            more = true;
+            break;
+        }
+    }
     let next = shown.last().filter(|_| more).map(KeySiblings::key);
     let token = state.tokens.of(snapshot.vector());
     Ok(view::json_of_state(transfer, &ConflictsPage { keys: &shown, context: &token.text, next }, &token.text))

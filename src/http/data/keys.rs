@@ -1,18 +1,21 @@
 //! `GET /keys`: the keys there are, in byte order, a page at a time.
 
+use std::sync::Arc;
+
 use axum::extract::{Request, State};
 use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::KeyRange;
+use super::paging::{self, KeyRange};
 use super::{DataState, SharedDataState, session};
 use crate::http::common::access::KeyAccess;
-use crate::http::common::fetch_size::{FetchSize, MAX_STEP};
-use crate::http::common::params::{PageOfKeys, SessionHeaders};
+use crate::http::common::encoding::{EncodedValue, Encoding};
+use crate::http::common::params::{ListedValues, PageOfKeys, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::{query, view};
+use crate::http::common::view::{self, Resolve, ValueBudget};
 use crate::storage::StorageError;
 
 /// A page of keys.
@@ -26,23 +29,41 @@ struct KeysPage {
     next: Option<String>,
 }
 
+/// A key and how many siblings it has; with `values`, also the sibling that a plain read shows.
 #[derive(Serialize, ToSchema)]
 #[schema(as = KeyOfPage)]
 struct ListedKeyView {
     key: String,
     siblings: usize,
+    /// The value, unless `base64` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    value: Option<Arc<str>>,
+    /// The value in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    base64: Option<String>,
+    /// When the value expires; missing if it never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, format = DateTime)]
+    expires_at: Option<String>,
+    /// Whether the value is the sum of a counter; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    counter: bool,
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
 
 /// List keys
 ///
-/// In byte order. Each page is as of one instant, but not all pages are as of the same.
+/// In byte order. Each page is as of one instant, but not all pages are as of the same. With `values`, a page
+/// is also limited in bytes.
 #[utoipa::path(
     get, path = "/keys", operation_id = "keys", tag = "data",
     params(
         PageOfKeys,
         SessionHeaders,
+        ListedValues,
     ),
     responses(
         (
@@ -60,37 +81,53 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 )]
 pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let access = KeyAccess::of(request.extensions());
-    let wanted = KeyRange::of(&state, request.uri(), request.headers(), access).await?;
+    let [prefix, after, limit, values, resolve] =
+        query::params(request.uri().query(), ["prefix", "after", "limit", "values", "resolve"])?;
+    let encoding = match values.as_deref() {
+        None | Some("false") => None,
+        Some("true") => Some(Encoding::Text),
+        Some("base64") => Some(Encoding::Base64),
+        Some(other) => return Err(query::bad_value("values", other, "true, false or base64")),
+    };
+    let resolve = match resolve.as_deref() {
+        one @ (None | Some("arrival" | "newest")) => Resolve::of(one, state.options.resolve)?,
+        Some(other) => return Err(query::bad_value("resolve", other, "arrival or newest")),
+    };
+    let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
+    let bytes = encoding.map_or(0, |_| state.options.limits.answer_bytes);
     state
         .answers
         .clone()
-        .make(0, move || {
+        .make(bytes, move || {
             let transfer = view::IncomingTransfer::of(&state.node);
-            let page = page(&state, wanted)?;
+            let page = page(&state, wanted, resolve, encoding)?;
             Ok(view::json_of_state(transfer, &page, &page.context))
         })
         .await
 }
 
-fn page(state: &DataState, KeyRange { prefix, mut after, limit }: KeyRange) -> Result<KeysPage, StorageError> {
-    let snapshot = state.node.snapshot()?;
-    let mut keys: Vec<ListedKeyView> = Vec::new();
-    let mut step = FetchSize(MAX_STEP);
-    // Fetches one key more than the page shows, to know whether another page follows.
-    while keys.len() <= limit {
-        let wanted = step.0.min(limit + 1 - keys.len());
-        let found = snapshot.keys(&prefix, after.as_deref(), wanted)?;
-        step.adapt(&found);
-        let last = found.len() < wanted;
-        keys.extend(found.into_iter().map(|(key, siblings)| ListedKeyView { key, siblings: siblings.len() }));
-        after = keys.last().map(|last| last.key.clone());
-        if last {
+/// Without an `encoding`, the page has no values.
+fn page(
+    state: &DataState,
+    range: KeyRange,
+    resolve: Resolve,
+    encoding: Option<Encoding>,
+) -> Result<KeysPage, StorageError> {
+    let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
+    let mut room = ValueBudget::new(state.options.limits.answer_bytes);
+    let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
+    for found in paging::keys(&*snapshot, range) {
+        let (key, siblings) = found?;
+        let siblings = siblings.live(now);
+        let Some(shown) = resolve.shown(&siblings) else { continue };
+        if keys.len() == limit || (encoding.is_some() && !room.takes(shown.value.size())) {
+            next = keys.last().map(|last| last.key.clone());
             break;
         }
+        let EncodedValue { text, base64 } = encoding.map(|encoding| encoding.encode(&shown.value)).unwrap_or_default();
+        let expires_at = encoding.and(shown.expiry.end()).map(view::time);
+        let counter = encoding.and(shown.value.counter()).is_some();
+        keys.push(ListedKeyView { key, siblings: siblings.len(), value: text, base64, expires_at, counter });
     }
-    let next = (keys.len() > limit).then(|| {
-        keys.truncate(limit);
-        keys.last().map(|last| last.key.clone()).unwrap_or_default()
-    });
     Ok(KeysPage { keys, context: state.tokens.of(snapshot.vector()).text.clone(), next })
 }

@@ -1,6 +1,8 @@
 //! The routes that applications use: read, write, list and watch keys.
 
 pub(super) mod conflicts;
+pub(super) mod delete_prefix;
+pub(super) mod key;
 pub(super) mod keys;
 mod paging;
 pub(super) mod read;
@@ -9,6 +11,7 @@ pub(super) mod session;
 pub(super) mod set;
 mod tokens;
 pub(super) mod watch;
+mod write;
 
 use std::sync::Arc;
 
@@ -58,7 +61,8 @@ pub(super) fn router(
     Router::new()
         .route(routes::READ, get(read::read).post(read_many::read_many))
         .route(routes::SET, patch(set::set))
-        .route(routes::KEYS, get(keys::keys))
+        .route(routes::KEYS, get(keys::keys).delete(delete_prefix::delete_prefix))
+        .route(&format!("{}{{*key}}", routes::BEFORE_KEY), get(key::get).put(key::put).delete(key::delete))
         .route(routes::CONFLICTS, get(conflicts::conflicts))
         .route(routes::WATCH, get(watch::watch))
         .with_state(Arc::new(state))

@@ -8,19 +8,21 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::SharedDataState;
 use super::session::{self, RequestSession};
 use super::tokens::StateToken;
+use super::{DataState, SharedDataState};
 use crate::http::common::access::KeyAccess;
+use crate::http::common::encoding::Encoding;
 use crate::http::common::headers::{self, CAUSAL_CONTEXT, CAUSEWAY_SIBLINGS};
-use crate::http::common::params::{IfNoneMatch, SessionHeaders};
+use crate::http::common::params::{Base64Values, IfNoneMatch, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{IncomingTransfer, KeySiblings, NO_STORE, Resolve, ValueBudget};
-use crate::replica::Siblings;
+use crate::http::common::view::{self, IncomingTransfer, KeySiblings, NO_STORE, Resolve, ValueBudget};
+use crate::replica::{Siblings, Value};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::MissingKey, Kind::BadParameter]);
@@ -35,17 +37,24 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
         ("resolve" = inline(Option<Resolve>), Query, description = "Which sibling to show; default `arrival`"),
         SessionHeaders,
         IfNoneMatch,
+        Base64Values,
     ),
     responses(
         (
             status = 200,
-            description = "The value; as JSON with `resolve=all`, or when `Accept` rates that higher than `text/plain`",
+            description = "The value; as JSON with `resolve=all` or `values=base64`, or when `Accept` rates that higher \
+                than `text/plain`",
             headers(
                 ("Causal-Context" = String, description = "The causal context to send with the next request"),
                 ("Causeway-Siblings" = usize, description = "How many values the key has"),
+                ("Causeway-Expires" = String, description = "When the shown value expires (RFC 3339), if it does"),
                 ("ETag" = String, description = "A hash of the body"),
             ),
-            content((String = "text/plain; charset=utf-8"), (AllSiblings = "application/json")),
+            content(
+                (String = "text/plain; charset=utf-8"),
+                (AllSiblings = "application/json"),
+                (ref("#/components/schemas/RawValue") = "application/octet-stream"),
+            ),
         ),
         (
             status = 304,
@@ -53,6 +62,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
             headers(
                 ("Causal-Context" = String, description = "The causal context to send with the next request"),
                 ("Causeway-Siblings" = usize, description = "How many values the key has"),
+                ("Causeway-Expires" = String, description = "When the shown value expires (RFC 3339), if it does"),
                 ("ETag" = String, description = "A hash of the body that is not sent"),
             ),
         ),
@@ -70,31 +80,59 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 )]
 pub(super) async fn read(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
-    let [key, resolve] = query::params(request.uri().query(), ["key", "resolve"])?;
+    let [key, resolve, values] = query::params(request.uri().query(), ["key", "resolve", "values"])?;
     let key = key
         .filter(|key| !key.is_empty())
         .ok_or_else(|| Problem::new(Kind::MissingKey, "a read needs a key: /read?key=KEY"))?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
-    let resolve = Resolve::of(resolve.as_deref(), state.options.resolve)?;
+    let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
     RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
+    answer(&state, &key, query, headers)
+}
 
+/// How a client wants to see siblings.
+#[derive(Clone, Copy)]
+pub(super) struct ReadQuery {
+    pub(super) resolve: Resolve,
+    pub(super) encoding: Encoding,
+}
+
+impl ReadQuery {
+    pub(super) fn of(state: &DataState, resolve: Option<&str>, values: Option<&str>) -> Result<Self, Problem> {
+        Ok(Self { resolve: Resolve::of(resolve, state.options.resolve)?, encoding: Encoding::of(values)? })
+    }
+}
+
+/// Reads a key. The node must have reached the request's context.
+pub(super) fn answer(state: &DataState, key: &str, query: ReadQuery, headers: &HeaderMap) -> Result<Response, Problem> {
+    let ReadQuery { resolve, encoding } = query;
     // One snapshot, taken after the wait, so that value and context are from the same instant.
     let transfer = IncomingTransfer::of(&state.node);
     let snapshot = state.node.snapshot()?;
-    let siblings = snapshot.siblings(&key)?;
+    let mut siblings = snapshot.siblings(key)?;
+    // Most reads need no clock.
+    if siblings.is_extended() {
+        siblings = siblings.live(state.node.cluster_time());
+    }
     let token = state.tokens.of(snapshot.vector());
     let Some(shown) = resolve.shown(&siblings) else {
         return Ok(ShownValue { status: StatusCode::NOT_FOUND, body: "key not found".into(), kind: TEXT, etag: None }
             .with_state(transfer, &token, 0));
     };
-    let (body, kind) = if resolve == Resolve::All || headers::wants_json(headers) {
-        (all(&key, resolve, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
+    let (body, kind) = if resolve == Resolve::All || encoding == Encoding::Base64 || headers::wants_json(headers) {
+        (all(key, query, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
     } else {
-        (Bytes::copy_from_slice(&shown.value.bytes()), TEXT)
+        (
+            Bytes::copy_from_slice(&shown.value.bytes()),
+            if matches!(shown.value, Value::Binary(_)) { BINARY } else { TEXT },
+        )
     };
+    let expires = shown.expiry.end();
     let mut shown = ShownValue::of(body, kind, headers);
     shown.body = state.answers.hold(shown.body)?;
-    Ok(shown.with_state(transfer, &token, siblings.len()))
+    let mut response = shown.with_state(transfer, &token, siblings.len());
+    view::mark_expiry(response.headers_mut(), expires);
+    Ok(response)
 }
 
 /// All siblings of a key, and the causal context of the answer.
@@ -106,8 +144,9 @@ struct AllSiblings<'a> {
     context: &'a str,
 }
 
-fn all(key: &str, resolve: Resolve, siblings: &Siblings, token: &str, max_bytes: usize) -> Bytes {
-    let key = KeySiblings::new(key, siblings, resolve, &mut ValueBudget::new(max_bytes));
+fn all(key: &str, query: ReadQuery, siblings: &Siblings, token: &str, max_bytes: usize) -> Bytes {
+    let key = KeySiblings::new(key.into(), siblings, query.resolve, query.encoding, &mut ValueBudget::new(max_bytes))
+        .expect("the first value always fits");
     serde_json::to_vec(&AllSiblings { key, context: token }).expect("text, numbers and lists become JSON").into()
 }
 

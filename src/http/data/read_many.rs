@@ -1,6 +1,7 @@
 //! `POST /read`: many keys from one snapshot.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -8,25 +9,30 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedDataState;
+use super::read::ReadQuery;
 use super::session::{self, RequestSession};
 use crate::http::common::access::KeyAccess;
-use crate::http::common::params::SessionHeaders;
+use crate::http::common::params::{Base64Values, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
 use crate::http::common::{body, json, query};
-use crate::replica::Key;
-use crate::storage::Snapshot;
+use crate::replica::{Key, Siblings};
+use crate::storage::StorageError;
 
-/// One value for each key, in the form of a write, so that it can be written back; with `resolve=all`, all siblings.
+/// One value for each key; with `resolve=all`, all siblings.
 // One type for both forms: generated clients can't distinguish two that differ only in what is required.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 #[schema(as = ManyValues)]
 struct ReadManyAnswer<'a> {
-    /// The value of each key; missing with `resolve=all`.
+    /// The value of each key, `null` if there is none or `base64` has it; missing with `resolve=all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = BTreeMap<String, Option<String>>)]
-    values: Option<BTreeMap<&'a str, Option<String>>>,
+    values: Option<BTreeMap<&'a str, Option<Arc<str>>>>,
+    /// The values that are not text, or all with `values=base64`; missing if there are none, and with `resolve=all`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    base64: BTreeMap<&'a str, String>,
     /// How many siblings a key has, if more than one; missing with `resolve=all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = BTreeMap<String, usize>)]
@@ -34,7 +40,7 @@ struct ReadManyAnswer<'a> {
     /// The siblings of each key; only with `resolve=all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<KeySiblings>)]
-    keys: Option<&'a [KeySiblings<'a>]>,
+    keys: Option<Vec<KeySiblings<'a>>>,
     context: &'a str,
     /// Keys that did not fit into the answer.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -56,6 +62,7 @@ refusals!(
     params(
         ("resolve" = inline(Option<Resolve>), Query, description = "Which sibling to show; default `arrival`"),
         SessionHeaders,
+        Base64Values,
     ),
     request_body(content = ref("#/components/schemas/ReadManyRequest"), content_type = "application/json"),
     responses(
@@ -69,8 +76,8 @@ refusals!(
     ),
 )]
 pub(super) async fn read_many(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
-    let [resolve] = query::params(request.uri().query(), ["resolve"])?;
-    let resolve = Resolve::of(resolve.as_deref(), state.options.resolve)?;
+    let [resolve, values] = query::params(request.uri().query(), ["resolve", "values"])?;
+    let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
     let session = RequestSession::of(request.headers(), &state.options)?;
     let access = KeyAccess::of(request.extensions());
     let text = body::json(&state.bodies, request).await?;
@@ -89,55 +96,54 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
             let transfer = IncomingTransfer::of(&state.node);
             let snapshot = state.node.snapshot()?;
             let token = state.tokens.of(snapshot.vector());
-            match resolve {
-                Resolve::All => all(transfer, &*snapshot, &keys, room, &token.text),
-                one => plain(transfer, &*snapshot, &keys, one, room, &token.text),
-            }
+            let now = state.node.cluster_time();
+            let live = |key: &str| Ok(snapshot.siblings(key)?.live(now));
+            let answer = match query.resolve {
+                Resolve::All => all(&keys, live, query, room)?,
+                Resolve::Arrival | Resolve::Newest => plain(&keys, live, query, room)?,
+            };
+            Ok(view::json_of_state(transfer, &ReadManyAnswer { context: &token.text, ..answer }, &token.text))
         })
         .await
 }
 
 fn plain(
-    transfer: IncomingTransfer,
-    snapshot: &dyn Snapshot,
     keys: &[Key],
-    resolve: Resolve,
+    live: impl Fn(&str) -> Result<Siblings, StorageError>,
+    query: ReadQuery,
     mut room: ValueBudget,
-    context: &str,
-) -> Result<Response, Problem> {
-    let (mut values, mut several, mut left_out) = (BTreeMap::new(), BTreeMap::new(), &[][..]);
-    for (index, key) in keys.iter().enumerate() {
-        let siblings = snapshot.siblings(key)?;
-        let value = resolve.shown(&siblings).and_then(|sibling| sibling.value.text()).map(String::from);
-        if !room.takes(value.as_deref().map_or(0, str::len)) {
-            left_out = &keys[index..];
+) -> Result<ReadManyAnswer<'_>, StorageError> {
+    let (mut values, mut base64, mut several) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    for key in keys {
+        let siblings = live(key)?;
+        let shown = query.resolve.shown(&siblings);
+        if !room.takes(shown.map_or(0, |shown| shown.value.size())) {
             break;
         }
         if siblings.len() > 1 {
             several.insert(&**key, siblings.len());
         }
-        values.insert(&**key, value);
+        let encoded = shown.map(|shown| query.encoding.encode(&shown.value)).unwrap_or_default();
+        values.insert(&**key, encoded.text);
+        base64.extend(encoded.base64.map(|bytes| (&**key, bytes)));
     }
-    let answer = ReadManyAnswer { values: Some(values), siblings: Some(several), keys: None, context, left_out };
-    Ok(view::json_of_state(transfer, &answer, context))
+    let left_out = &keys[values.len()..];
+    Ok(ReadManyAnswer { values: Some(values), base64, siblings: Some(several), left_out, ..Default::default() })
 }
 
 fn all(
-    transfer: IncomingTransfer,
-    snapshot: &dyn Snapshot,
     keys: &[Key],
+    live: impl Fn(&str) -> Result<Siblings, StorageError>,
+    query: ReadQuery,
     mut room: ValueBudget,
-    context: &str,
-) -> Result<Response, Problem> {
+) -> Result<ReadManyAnswer<'_>, StorageError> {
     let mut shown = Vec::new();
     for key in keys {
-        let view = KeySiblings::new(key, &snapshot.siblings(key)?, Resolve::All, &mut room);
-        if view.shows_nothing_of_some() {
-            break;
+        match KeySiblings::new(key[..].into(), &live(key)?, query.resolve, query.encoding, &mut room) {
+            Some(view) => shown.push(view),
+            None => break,
         }
-        shown.push(view);
     }
     let left_out = &keys[shown.len()..];
-    let answer = ReadManyAnswer { values: None, siblings: None, keys: Some(&shown), context, left_out };
-    Ok(view::json_of_state(transfer, &answer, context))
+    Ok(ReadManyAnswer { keys: Some(shown), left_out, ..Default::default() })
 }

@@ -1,4 +1,4 @@
-//! `GET /watch`: every change of a prefix, exactly once and in causal order, as server-sent events.
+//! `GET /watch`: every change of a prefix or a key, exactly once and in causal order, as server-sent events.
 //!
 //! A watch reads this node's op log. There, each op comes after all ops that its writer knew, and keeps its position
 //! across restarts. So a client can resume with a [`Cursor`]: a log, a position in it, and the op at that position. The
@@ -21,6 +21,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
+use self::change::WatchedKeys;
 use self::cursor::Cursor;
 pub(super) use self::cursor::RunId;
 use self::log::ChangeBatch;
@@ -44,9 +45,12 @@ const GATHER: Duration = Duration::from_millis(10);
 /// Events are sent together in pieces of about this size.
 const PIECE_BYTES: usize = 64 << 10;
 
-refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadCursor, Kind::CursorGone, Kind::Stopping]);
+refusals!(
+    Refusals: query::REFUSALS, problem::OF_STORE,
+    &[Kind::BadParameter, Kind::BadCursor, Kind::CursorGone, Kind::Stopping]
+);
 
-/// Watch the changes of a prefix
+/// Watch the changes of a prefix or a key
 ///
 /// Reports every change exactly once and in causal order, as server-sent events: `start`, then `change` for each write,
 /// `cursor` when nothing has changed for long, and `closed` or `reset` as the last. A client can resume after any event
@@ -56,12 +60,13 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadCursor, Kind:
     params(
         ("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
         Cursors,
+        ("key" = Option<String>, Query, description = "Only this key; not together with `prefix`", min_length = 1),
     ),
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
 )]
 pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
-    let [prefix, after] = query::params(request.uri().query(), ["prefix", "after"])?;
-    KeyAccess::of(request.extensions()).to_prefix(prefix.as_deref().unwrap_or_default())?;
+    let [prefix, key, after] = query::params(request.uri().query(), ["prefix", "key", "after"])?;
+    let keys = watched_keys(prefix.as_deref(), key.as_deref(), &KeyAccess::of(request.extensions()))?;
     let given = Cursor::given(request.headers(), after.as_deref())?;
     let admitted = state.watchers.clone().try_acquire_owned().map_err(|_| {
         let detail = "this node has reached its limit of watches";
@@ -75,15 +80,27 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
 
     let context = state.tokens.of(&view.vector).text.clone();
     let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: state.node.members().own.0, context });
-    let prefix = prefix.unwrap_or_default().into();
     let watch = WatchStream {
         state: state.clone(),
-        prefix,
+        keys,
         cursor,
         installations: view.installations,
         last_sent: Instant::now(),
     };
     Ok(sse::answer(&request, &state.options, &state.answers, first, admitted, |events| watch.run(events)))
+}
+
+fn watched_keys(prefix: Option<&str>, key: Option<&str>, access: &KeyAccess) -> Result<WatchedKeys, Problem> {
+    match (prefix, key) {
+        (Some(_), Some(_)) => {
+            let detail = "a watch takes either 'key' or 'prefix', not both";
+            return Err(Problem::new(Kind::BadParameter, detail).with("parameter", "key"));
+        }
+        (None, Some("")) => return Err(query::bad_value("key", "", "at least one character")),
+        (None, Some(key)) => access.to_key(key)?,
+        (prefix, None) => access.to_prefix(prefix.unwrap_or_default())?,
+    }
+    Ok(WatchedKeys { prefix: key.or(prefix).unwrap_or_default().into(), is_exact: key.is_some() })
 }
 
 #[derive(Serialize)]
@@ -147,7 +164,7 @@ async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem>
 /// The state of one watch.
 struct WatchStream {
     state: Arc<DataState>,
-    prefix: Arc<str>,
+    keys: WatchedKeys,
     /// Up to where the log was read.
     cursor: Cursor,
     /// How many transferred states the node had installed when the watch began.
@@ -169,7 +186,7 @@ impl WatchStream {
     async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
         let DataState { node, options, watched_log, .. } = &*self.state;
         let silent_until = self.last_sent + options.watch_keep_alive;
-        let (position, prefix) = (self.cursor.position(), self.prefix.clone());
+        let (position, keys) = (self.cursor.position(), self.keys.clone());
         let view = tokio::select! {
             biased;
             advanced = node.advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
@@ -179,11 +196,11 @@ impl WatchStream {
             return Err(StreamEnd::Reset);
         }
         let began = Instant::now();
-        let read = watched_log.after(node, position, view.position, &prefix).await;
+        let read = watched_log.after(node, position, view.position, &keys.prefix).await;
         // The error was logged already.
         let ChangeBatch { changes, end } = read.map_err(|_| StreamEnd::Failed)?.ok_or_else(|| self.lost())?;
         let mut piece = Vec::new();
-        for event in changes.iter().filter_map(|change| change.event(&prefix)) {
+        for event in changes.iter().filter_map(|change| change.event(&keys)) {
             piece.extend_from_slice(&event);
             if piece.len() >= PIECE_BYTES {
                 self.tell(std::mem::take(&mut piece).into(), events).await?;

@@ -3,29 +3,15 @@
 use serde_json::{Map, Value, json};
 
 use crate::http::common::options::HttpLimits;
+use crate::http::common::ttl;
 
 /// Returns these schemas by name.
 pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value> {
-    let HttpLimits { key_bytes, value_bytes, entries, page_keys, .. } = limits;
+    let HttpLimits { entries, page_keys, .. } = limits;
     let schemas = json!({
-        "SetRequest": {
-            "type": "object",
-            "description": "What to write, all or nothing.",
-            "required": ["values"],
-            "additionalProperties": false,
-            "properties": {"values": {
-                "type": "object",
-                "description": format!(
-                    "A string sets, `null` deletes. At most {entries} keys of at most {key_bytes} bytes, values of at \
-                     most {value_bytes}."
-                ),
-                "minProperties": 1,
-                "maxProperties": entries,
-                "propertyNames": {"type": "string", "minLength": 1, "maxLength": key_bytes},
-                "additionalProperties": {"type": ["string", "null"], "maxLength": value_bytes},
-            }},
-            "examples": [{"values": {"greeting": "hello", "old": null}}],
-        },
+        "SetRequest": set_request(limits),
+        "Ttl": {"type": "number", "exclusiveMinimum": 0, "maximum": ttl::MAX_SECONDS},
+        "RawValue": {"type": "string", "format": "binary"},
         "ReadManyRequest": {
             "type": "object",
             "description": "What to read, as of one instant.",
@@ -60,6 +46,49 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
         Value::Object(schemas) => schemas,
         _ => Map::new(),
     }
+}
+
+/// Rules about several fields are only in the description: generators make unusable types of `anyOf`.
+fn set_request(limits: &HttpLimits) -> Value {
+    let HttpLimits { key_bytes, value_bytes, entries, .. } = limits;
+    let key = json!({"type": "string", "minLength": 1, "maxLength": key_bytes});
+    let by_key = |description: &str, value: Value| {
+        json!({
+            "type": "object",
+            "description": description,
+            "maxProperties": entries,
+            "propertyNames": key,
+            "additionalProperties": value,
+        })
+    };
+    json!({
+        "type": "object",
+        "description": format!(
+            "What to write, all or nothing. All fields together have 1 to {entries} keys, each only once. A key has at \
+             most {key_bytes} bytes, a value at most {value_bytes}."
+        ),
+        "minProperties": 1,
+        "additionalProperties": false,
+        "properties": {
+            "values": by_key("A string sets, `null` deletes.", json!({"type": ["string", "null"], "maxLength": value_bytes})),
+            "base64": by_key("Sets any bytes, given in base64.", json!({"type": "string"})),
+            "add": by_key("Adds to counters.", json!({"type": "integer"})),
+            "touch": {
+                "type": "array",
+                "description": "Gives the values of these keys another expiry. Needs `ttl`.",
+                "maxItems": entries,
+                "items": key,
+            },
+            "ttl": {
+                "type": ["number", "null"],
+                "description": "After how many seconds the values expire; `null`: never. Without it, a value that is \
+                    set never expires, and a counter keeps its expiry.",
+                "exclusiveMinimum": 0,
+                "maximum": ttl::MAX_SECONDS,
+            },
+        },
+        "examples": [{"values": {"greeting": "hello", "old": null}}, {"add": {"visits": 1}, "ttl": 60}],
+    })
 }
 
 /// The pattern of all values of `acks`. It is one type: some generated clients can't send a parameter of several types.

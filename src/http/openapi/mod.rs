@@ -33,12 +33,12 @@ use crate::http::common::params::IfNoneMatch;
 use crate::http::common::problem::Problem;
 use crate::http::common::view::NO_STORE;
 use crate::http::common::{headers, query, refusals, routes};
-use crate::http::data::{conflicts, keys, read, read_many, set, watch};
+use crate::http::data::{conflicts, delete_prefix, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
     of each other. Every node answers every call from what it holds itself.\n\n\
-    Every refusal but the `404` of `GET /read` is a problem (RFC 9457) whose `type` is stable. A path that is not here \
+    Every refusal but the `404` of a missing key is a problem (RFC 9457) whose `type` is stable. A path that is not here \
     is `404` (`/problems/not-found`); a method that a path does not take is `405` (`/problems/method-not-allowed`) \
     with `Allow`. `HEAD` works wherever `GET` does. A request that is not valid HTTP gets a bare `400` or `431`, and the connection is closed.\n\n\
     Limits are those of this node's settings. Where a length is limited it counts bytes of UTF-8; `maxLength`, which \
@@ -58,7 +58,11 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         read::read,
         read_many::read_many,
         set::set,
+        key::get,
+        key::put,
+        key::delete,
         keys::keys,
+        delete_prefix::delete_prefix,
         watch::watch,
         conflicts::conflicts,
         fingerprint::fingerprint,
@@ -105,6 +109,7 @@ fn whole(bounds: Map<String, Value>) -> Value {
     for path in document["paths"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         path.as_object_mut().into_iter().flat_map(Map::values_mut).for_each(complete);
     }
+    complete_key_route(&mut document["paths"]);
     let components = &mut document["components"];
     let schemas = components["schemas"].as_object_mut().expect("answers have schemas");
     schemas.extend(bounds);
@@ -120,8 +125,23 @@ fn whole(bounds: Map<String, Value>) -> Value {
     document
 }
 
+/// Gives `/keys/{key}` the answers of `GET /read` and `PATCH /set` that are not refusals.
+fn complete_key_route(paths: &mut Value) {
+    let (read, set) =
+        (paths[routes::READ]["get"]["responses"].clone(), paths[routes::SET]["patch"]["responses"].clone());
+    for (method, answers) in [("get", &read), ("put", &set), ("delete", &set)] {
+        for (status, answer) in answers.as_object().into_iter().flatten() {
+            if answer["content"].get("application/problem+json").is_none() {
+                paths[routes::KEY][method]["responses"][status] = answer.clone();
+            }
+        }
+    }
+    // A request without a body writes the empty value.
+    paths[routes::KEY]["put"]["requestBody"]["required"] = false.into();
+}
+
 /// Headers that only some answers have.
-const SOMETIMES: [&str; 2] = ["Causeway-Catching-Up", "Idempotency-Replayed"];
+const SOMETIMES: [&str; 3] = ["Causeway-Catching-Up", "Causeway-Expires", "Idempotency-Replayed"];
 
 /// Adds what applies to every answer. Headers are required unless they say otherwise.
 fn complete(operation: &mut Value) {

@@ -1,21 +1,37 @@
 //! The `change` events of a watch.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
 use serde::Serialize;
 
 use super::cursor::Cursor;
+use crate::http::common::encoding::{EncodedValue, Encoding};
 use crate::http::common::sse::{self, EventName};
 use crate::http::common::view::{time, trace_id};
 use crate::replica::{Entry, Op, Value};
-use crate::storage::LogId;
+use crate::storage::{EntrySum, LogId};
+
+/// The keys that a watch reports.
+#[derive(Clone)]
+pub(super) struct WatchedKeys {
+    pub(super) prefix: Arc<str>,
+    /// Whether the prefix must be the whole key.
+    pub(super) is_exact: bool,
+}
+
+impl WatchedKeys {
+    fn contains(&self, key: &str) -> bool {
+        if self.is_exact { *key == *self.prefix } else { key.starts_with(&*self.prefix) }
+    }
+}
 
 /// An op of the log, decoded once for all watches.
 pub(super) struct LoggedChange {
     log: LogId,
     position: u64,
     op: Op,
+    sums: Vec<EntrySum>,
     /// The size of the op in the log.
     pub(super) bytes: usize,
     /// The event with all entries of the op. Most watches that get one entry get all.
@@ -34,13 +50,19 @@ struct ChangeView<'a> {
 #[derive(Serialize)]
 struct EntryView<'a> {
     key: &'a str,
-    value: Option<std::borrow::Cow<'a, str>>,
+    value: Option<Arc<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    counter: bool,
     replaces: Vec<String>,
 }
 
 impl LoggedChange {
-    pub(super) fn new(log: LogId, position: u64, op: Op, bytes: usize) -> Self {
-        Self { log, position, op, bytes, whole: OnceLock::new() }
+    pub(super) fn new(log: LogId, position: u64, op: Op, sums: Vec<EntrySum>, bytes: usize) -> Self {
+        Self { log, position, op, sums, bytes, whole: OnceLock::new() }
     }
 
     pub(super) fn position(&self) -> u64 {
@@ -52,24 +74,37 @@ impl LoggedChange {
         Cursor::Behind { position: self.position, dot: self.op.dot, log: self.log }
     }
 
-    /// Returns the event for a watch of `prefix`; `None` if the op has no key with that prefix.
-    pub(super) fn event(&self, prefix: &str) -> Option<Bytes> {
-        let is_watched = |entry: &&Entry| entry.key.starts_with(prefix);
-        match self.op.entries.iter().filter(is_watched).count() {
+    /// Returns the event for a watch; `None` if the op changes no value of its keys.
+    pub(super) fn event(&self, keys: &WatchedKeys) -> Option<Bytes> {
+        let changes = (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch());
+        let watched = changes.clone().filter(|(_, entry)| keys.contains(&entry.key));
+        match watched.clone().count() {
             0 => None,
-            all if all == self.op.entries.len() => Some(self.whole.get_or_init(|| self.of("")).clone()),
-            _ => Some(self.of(prefix)),
+            all if all == changes.count() => Some(self.whole.get_or_init(|| self.of(watched)).clone()),
+            _ => Some(self.of(watched)),
         }
     }
 
-    fn of(&self, prefix: &str) -> Bytes {
-        let op = &self.op;
-        let entries = op.entries.iter().filter(|entry| entry.key.starts_with(prefix));
-        let entries = entries.map(|entry| EntryView {
+    fn entry_view<'a>(&self, index: u32, entry: &'a Entry) -> EntryView<'a> {
+        let sum = self.sums.binary_search_by_key(&index, |sum| sum.entry).ok();
+        let sum = sum.map(|at| Value::Counter(self.sums[at].sum));
+        // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
+        let value = sum.as_ref().or(entry.value.as_ref().filter(|_| !entry.is_add()));
+        let EncodedValue { text, base64 } = value.map(|value| Encoding::Text.encode(value)).unwrap_or_default();
+        EntryView {
             key: &entry.key,
-            value: entry.value.as_ref().and_then(Value::text),
+            value: text,
+            base64,
+            expires_at: entry.expiry.end().map(time),
+            counter: sum.is_some(),
             replaces: entry.replaces.iter().map(|dot| dot.to_string()).collect(),
-        });
+        }
+    }
+
+    /// Returns the event with these entries, each with its index in the op.
+    fn of<'a>(&self, entries: impl Iterator<Item = (u32, &'a Entry)>) -> Bytes {
+        let op = &self.op;
+        let entries = entries.map(|(index, entry)| self.entry_view(index, entry));
         let view = ChangeView {
             dot: op.dot.to_string(),
             node: op.dot.origin.node.0,

@@ -140,12 +140,12 @@ async fn read_alone(node: NodeHandle, position: u64, prefix: Arc<str>) -> Result
 }
 
 fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
-    let StoredOp { position, dot, bytes, .. } = stored;
+    let StoredOp { position, dot, bytes, sums } = stored;
     let op = format::op::decode(bytes).map_err(|error| {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
     })?;
-    Ok(Arc::new(LoggedChange::new(log, *position, op, bytes.len())))
+    Ok(Arc::new(LoggedChange::new(log, *position, op, sums.clone(), bytes.len())))
 }
 
 #[cfg(test)]
@@ -159,7 +159,7 @@ mod tests {
         let (hlc, entries) = (Hlc(7), Vec::new());
         let op =
             Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
-        Arc::new(LoggedChange::new(LogId(7), position, op, bytes))
+        Arc::new(LoggedChange::new(LogId(7), position, op, Vec::new(), bytes))
     }
 
     fn positions(recent: &RecentChanges) -> Vec<u64> {

@@ -1,0 +1,182 @@
+//! What all calls that write have in common: their headers and parameters, the waits, and the answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::DataState;
+use super::session::RequestSession;
+use crate::causality::{CausalContext, Dot};
+use crate::format::token;
+use crate::http::common::body::{self, HeldBytes};
+use crate::http::common::problem::{Kind, Problem};
+use crate::http::common::{headers, query, spans, view};
+use crate::replica::{AcceptedWrite, Change, IdempotentRequest, Key, Replaces, TraceContext, Write, WriteResults};
+
+/// Why the headers and parameters of a write can be refused.
+pub(super) const REFUSALS: &[Kind] =
+    &[Kind::NotSupported, Kind::BadHeader, Kind::BadParameter, Kind::ContextNeeded, Kind::TooManyAcks];
+
+/// A write without its entries.
+pub(super) struct WriteRequest<'a> {
+    state: &'a DataState,
+    pub(super) idempotency_key: Option<Arc<str>>,
+    pub(super) session: RequestSession,
+    pub(super) replaces: Replaces,
+    acks: usize,
+    trace: Option<TraceContext>,
+}
+
+impl<'a> WriteRequest<'a> {
+    /// Parses the headers. [`set_parameters`](Self::set_parameters) must follow.
+    pub(super) fn of(state: &'a DataState, headers: &HeaderMap) -> Result<Self, Problem> {
+        headers::no_conditions(headers)?;
+        Ok(Self {
+            state,
+            idempotency_key: headers::idempotency_key(headers)?,
+            session: RequestSession::of(headers, &state.options)?,
+            replaces: Replaces::Held,
+            acks: 1,
+            trace: spans::of_write(headers),
+        })
+    }
+
+    pub(super) fn set_parameters(&mut self, replaces: Option<&str>, acks: Option<&str>) -> Result<(), Problem> {
+        self.replaces = replaces_of(replaces, self.session.context.as_ref())?;
+        if let Some(acks) = acks {
+            self.acks = acks_of(acks, self.state.node.members().count)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the client's context, writes, and waits for acknowledgements. `held` counts the memory of the entries.
+    pub(super) async fn submit(
+        self,
+        entries: Vec<(Key, Change)>,
+        held: HeldBytes<'_>,
+    ) -> Result<WriteOutcome, Problem> {
+        let DataState { node, options, .. } = self.state;
+        self.session.reached(node).await?;
+        let has_touches = entries.iter().any(|(_, change)| matches!(change, Change::Touch(_)));
+        let context = &self.session.context;
+        let once =
+            self.idempotency_key.map(|key| IdempotentRequest { key, context: context.clone().unwrap_or_default() });
+        let began = Instant::now();
+        let AcceptedWrite { dot, context, replayed, results } =
+            node.write(Write { entries, replaces: self.replaces, trace: self.trace, once }).await?;
+        if !replayed {
+            options.metrics.written(began.elapsed());
+        }
+        spans::note_dot(dot);
+        drop(held);
+
+        // The write is on this node's disk. With `acks=1`, there is nothing else to wait for.
+        let own = node.members().own;
+        let mut durable_on = vec![own.0];
+        if self.acks > 1 {
+            let mut holders = node.durable_on(dot, self.acks, self.session.left()).await;
+            holders.insert(own);
+            durable_on = holders.into_iter().map(|node| node.0).collect();
+        }
+        let status = if durable_on.len() >= self.acks { StatusCode::OK } else { StatusCode::ACCEPTED };
+        Ok(WriteOutcome { dot, token: token::encode(&context), durable_on, status, replayed, results, has_touches })
+    }
+}
+
+/// Refuses a large body before it is sent, if the node would refuse its write. The permit is dropped at once, so a body
+/// that never arrives does not block other writes.
+pub(super) fn admit_body(state: &DataState, headers: &HeaderMap) -> Result<(), Problem> {
+    if let Some(bytes) = body::large_length(headers, &state.options.limits) {
+        state.node.reserve(bytes).map_err(|error| Problem::from(error).closing())?;
+    }
+    Ok(())
+}
+
+pub(super) struct WriteOutcome {
+    pub(super) dot: Dot,
+    /// The client's next causal context.
+    pub(super) token: String,
+    pub(super) durable_on: Vec<u32>,
+    status: StatusCode,
+    replayed: bool,
+    results: Option<Arc<WriteResults>>,
+    has_touches: bool,
+}
+
+/// A write that is durable on this node.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Written)]
+pub(super) struct WriteAnswer<'a> {
+    /// The name of the write.
+    dot: String,
+    context: &'a str,
+    /// The ids of the nodes that are known to have the write on disk, in ascending order.
+    durable_on: &'a [u32],
+    /// The sum of each counter after the write, in decimal digits; only if the write adds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    values: Option<BTreeMap<&'a str, String>>,
+    /// The touched keys that had no value; only if the write touches keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>)]
+    missing: Option<&'a [Key]>,
+}
+
+impl WriteOutcome {
+    pub(super) fn answer(&self) -> Response {
+        let results = self.results.as_deref();
+        let sums = results.map(|results| &results.sums).filter(|sums| !sums.is_empty());
+        self.answer_with(&WriteAnswer {
+            dot: self.dot.to_string(),
+            context: &self.token,
+            durable_on: &self.durable_on,
+            values: sums.map(|sums| sums.iter().map(|(key, sum)| (&**key, sum.to_string())).collect()),
+            missing: results.filter(|_| self.has_touches).map(|results| &*results.missing),
+        })
+    }
+
+    /// Returns an answer with the status and headers of this write.
+    pub(super) fn answer_with(&self, body: &impl Serialize) -> Response {
+        let mut response = view::json_with_context(body, &self.token);
+        *response.status_mut() = self.status;
+        if self.replayed {
+            response.headers_mut().insert(headers::IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true"));
+        }
+        view::mark_expiry(response.headers_mut(), self.results.as_ref().and_then(|results| results.expires));
+        response
+    }
+}
+
+fn replaces_of(parameter: Option<&str>, context: Option<&CausalContext>) -> Result<Replaces, Problem> {
+    match (parameter, context) {
+        (None | Some("seen"), Some(context)) => Ok(Replaces::Seen(context.clone())),
+        (None | Some("held"), _) => Ok(Replaces::Held),
+        (Some("seen"), None) => {
+            let detail = "replaces=seen needs the header Causal-Context, which says what the client has seen";
+            Err(Problem::new(Kind::ContextNeeded, detail).with("parameter", "replaces"))
+        }
+        (Some(other), _) => Err(query::bad_value("replaces", other, "seen or held")),
+    }
+}
+
+fn acks_of(value: &str, members: usize) -> Result<usize, Problem> {
+    let wanted = match value {
+        "all" => members,
+        "majority" => members / 2 + 1,
+        number => {
+            let digits = number.bytes().all(|byte| byte.is_ascii_digit());
+            let count = number.parse().ok().filter(|count| digits && *count > 0);
+            count.ok_or_else(|| query::bad_value("acks", value, "a number from 1, 'majority' or 'all'"))?
+        }
+    };
+    if wanted > members {
+        let detail = format!("{wanted} nodes can't acknowledge: the cluster has {members}");
+        return Err(Problem::new(Kind::TooManyAcks, detail).with("parameter", "acks").with("limit", members));
+    }
+    Ok(wanted)
+}
