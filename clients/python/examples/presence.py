@@ -5,14 +5,13 @@
     python presence.py who http://127.0.0.1:8001
     python presence.py follow http://127.0.0.1:8002
 
-Everybody has a key of their own, with the time when they were last seen. Of siblings (one person at two nodes that do
-not reach each other) the latest time counts, so nothing has to be settled.
+Everybody has a key of their own, which expires unless they write it again. `who` stops listing a silent person at once.
+`follow` reports them later, when the cluster removes the key.
 """
 
 from __future__ import annotations
 
 import sys
-import time
 
 from causeway_client import Client
 
@@ -20,26 +19,20 @@ PREFIX = "presence/"
 AWAY_SECONDS = 60.0
 
 
-def say(client: Client, name: str) -> None:
+def say(client: Client, name: str, ttl: float = AWAY_SECONDS) -> None:
     """Tell that somebody is there. What was said before is replaced, seen or not."""
-    client.session().set({PREFIX + name: str(time.time())}, replaces="held")
+    client.session().set({PREFIX + name: "there"}, ttl=ttl)
 
 
 def leave(client: Client, name: str) -> None:
     """Tell that somebody is not there any more."""
-    client.session().set({PREFIX + name: None}, replaces="held")
+    client.session().set({PREFIX + name: None})
 
 
 def who(client: Client) -> list[str]:
     """Find who was seen lately."""
-    session = client.session()
-    seen = session.read_many(session.keys(PREFIX))
-    now = time.time()
-    return [
-        key.removeprefix(PREFIX)
-        for key, times in seen.items()
-        if any(now - float(value) < AWAY_SECONDS for value in times.values)
-    ]
+    keys = client.session().keys(PREFIX)
+    return [key.removeprefix(PREFIX) for key in keys]
 
 
 def follow(client: Client) -> None:
@@ -48,7 +41,9 @@ def follow(client: Client) -> None:
         if event.kind == "start":
             print("there:", ", ".join(who(client)) or "nobody", flush=True)
         for entry in event.entries:
-            what = "leaves" if entry.value is None else "is there"
+            # A delete leaves what was said on the other side of a partition.
+            is_gone = entry.deleted and not client.session().read(entry.key)
+            what = "leaves" if is_gone else "is there"
             print(entry.key.removeprefix(PREFIX), what, flush=True)
 
 

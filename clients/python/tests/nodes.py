@@ -11,7 +11,7 @@ import threading
 import time
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import httpx
 
@@ -226,6 +226,10 @@ class Node:
             self._process.wait()
             self._process = None
 
+    def status(self) -> dict[str, Any]:
+        """Ask for its status."""
+        return dict(httpx.get(f"{self.url}/status", trust_env=False).json())
+
     def log_bytes(self) -> float:
         """Tell how much its op log takes."""
         metrics = httpx.get(f"{self.url}/metrics", trust_env=False).text
@@ -260,6 +264,8 @@ class Cluster:
             node.launch()
         for node in self.nodes:
             node.until_ready()
+        # A node refuses bytes, expiries and counters until a peer has answered it.
+        until(lambda: all(peer["up_to_date"] for node in self.nodes for peer in node.status()["peers"]) or None)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -272,7 +278,7 @@ class Cluster:
         """Wait until all nodes have the same."""
 
         def vectors() -> list[object]:
-            return [httpx.get(f"{url}/status", trust_env=False).json()["vector"] for url in self.urls]
+            return [node.status()["vector"] for node in self.nodes]
 
         until(lambda: (found := vectors()).count(found[0]) == len(found) or None)
 

@@ -118,6 +118,29 @@ def test_a_write_whose_outcome_stays_unknown_is_told_and_can_be_sent_elsewhere(s
     relay.close()
 
 
+def test_an_add_whose_answer_was_lost_counts_once(own: Cluster) -> None:
+    relay = Relay(own.nodes[0].port)
+    with Client([relay.url, own.urls[1]]) as client, Client(own.urls[1]) as other:
+        client.session().add({"n": 1}, acks="all")
+        # node1 can't learn the idempotency key, and would count a repeat.
+        with own.without(0):
+            relay.lose_answers = True
+            with pytest.raises(OutcomeUnknown) as caught:
+                client.session().add({"n": 10}, timeout=1)
+            with pytest.raises(OutcomeUnknown):
+                client.session().add({"n": 10}, retry_of=caught.value, timeout=0.3)
+            with pytest.raises(ValueError, match="only at"):
+                other.session().add({"n": 10}, retry_of=caught.value)
+            assert other.session().read("n").value == "1"
+            own.nodes[0].kill()
+            own.nodes[0].start()
+            relay.lose_answers = False
+            assert client.session().add({"n": 10}, retry_of=caught.value).sums == {"n": 11}
+        own.until_equal()
+        assert other.session().read("n").value == "11"
+    relay.close()
+
+
 def test_a_silent_node_is_left_in_time(shared: Cluster, key: str) -> None:
     relay = Relay(shared.nodes[0].port)
     with Client([relay.url, shared.urls[1]], attempt_timeout=0.2, wait=0.1) as client:

@@ -12,7 +12,9 @@ from causeway_client._errors import (
     CausewayError,
     ContextNotReached,
     IdempotencyKeyReused,
+    NotACounter,
     NotAllowed,
+    NotSupportedYet,
     OutcomeUnknown,
     Problem,
     SiblingsLeftOut,
@@ -23,7 +25,7 @@ from causeway_client._errors import (
 )
 from causeway_client._sessions import Acks, Merge, Replaces
 from causeway_client._sync import Client, Session, Watch
-from causeway_client._values import Entry, Event, Sibling, Siblings, Written
+from causeway_client._values import Deleted, Entry, Event, Item, Sibling, Siblings, Written
 
 __all__ = [
     "Acks",
@@ -36,11 +38,15 @@ __all__ = [
     "CausewayError",
     "Client",
     "ContextNotReached",
+    "Deleted",
     "Entry",
     "Event",
     "IdempotencyKeyReused",
+    "Item",
     "Merge",
+    "NotACounter",
     "NotAllowed",
+    "NotSupportedYet",
     "OutcomeUnknown",
     "Problem",
     "Replaces",

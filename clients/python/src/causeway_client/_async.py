@@ -19,9 +19,10 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
     from types import TracebackType
 
+    from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
     from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
-    from causeway_client._values import Event, Siblings, Written
+    from causeway_client._values import Deleted, Event, Item, Siblings, Value, Written
 
 
 class AsyncClient:
@@ -46,10 +47,16 @@ class AsyncClient:
         return AsyncSession(self, context)
 
     def watch(
-        self, prefix: str = "", *, cursor: str | None = None, timeout: float | None = None, silence: float = 45.0
+        self,
+        prefix: str = "",
+        *,
+        key: str | None = None,
+        cursor: str | None = None,
+        timeout: float | None = None,
+        silence: float = 45.0,
     ) -> AsyncWatch:
-        """Watch the keys that begin with `prefix`, as `Client.watch` does."""
-        return AsyncWatch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout))
+        """Watch one `key`, or the keys that begin with `prefix`, as `Client.watch` does."""
+        return AsyncWatch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout, key=key))
 
     async def aclose(self) -> None:
         """End all connections."""
@@ -112,26 +119,75 @@ class AsyncSession:
             self._core.defer_context()
 
     async def read(self, key: str, *, timeout: float | None = None) -> Siblings:
-        """Read all siblings of a key."""
+        """Read all siblings of a key that are text."""
         return (await self.read_many([key], timeout=timeout))[key]
 
     async def read_many(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Siblings]:
         """Read all siblings of many keys, as of one instant unless these are more than 8 MiB."""
         return await self._run(self._core.read(list(keys), timeout))
 
+    async def read_bytes(self, key: str, *, timeout: float | None = None) -> Siblings[bytes]:
+        """Read all siblings of a key as bytes, whether or not they are text."""
+        return (await self.read_many_bytes([key], timeout=timeout))[key]
+
+    async def read_many_bytes(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Siblings[bytes]]:
+        """Read many keys as `read_many` does, as bytes."""
+        return await self._run(self._core.read(list(keys), timeout, binary=True))
+
     async def set(
         self,
-        values: Mapping[str, str | None],
+        values: Mapping[str, Value | None],
         *,
+        ttl: float | None = None,
         acks: Acks | None = None,
         replaces: Replaces | None = None,
         wait: float | None = None,
         timeout: float | None = None,
         idempotency_key: str | None = None,
-    ) -> Written:
+    ) -> Written[Value]:
         """Write keys, and delete those whose value is `None`, as `Session.set` does."""
-        options = WriteOptions(acks, replaces, wait, timeout, idempotency_key)
+        options = WriteOptions(acks, replaces, wait, timeout, idempotency_key, ttl)
         return await self._run(self._core.set(values, options))
+
+    async def touch(
+        self,
+        keys: str | Iterable[str],
+        *,
+        ttl: float | None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+    ) -> Written:
+        """Let the values of keys expire in `ttl` seconds, or never, as `Session.touch` does."""
+        listed = [keys] if isinstance(keys, str) else list(keys)
+        return await self._run(self._core.touch(listed, WriteOptions(acks, None, wait, timeout, ttl=ttl)))
+
+    async def add(
+        self,
+        amounts: Mapping[str, int],
+        *,
+        values: Mapping[str, str | None] | None = None,
+        ttl: float | None = None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+        retry_of: OutcomeUnknown | None = None,
+    ) -> Written:
+        """Add to counters, and write `values` in the same op, as `Session.add` does."""
+        options = WriteOptions(acks, None, wait, timeout, ttl=ttl)
+        return await self._run(self._core.add(amounts, values or {}, retry_of, options))
+
+    async def delete_prefix(
+        self,
+        prefix: str,
+        *,
+        replaces: Replaces | None = None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+    ) -> Deleted:
+        """Delete the keys that begin with `prefix`, as `Session.delete_prefix` does."""
+        return await self._run(self._core.delete_prefix(prefix, WriteOptions(acks, replaces, wait, timeout)))
 
     async def update(
         self,
@@ -139,16 +195,19 @@ class AsyncSession:
         merge: Merge,
         *,
         default: str | None = None,
+        ttl: float | None = None,
         acks: Acks | None = None,
         wait: float | None = None,
         timeout: float | None = None,
     ) -> Written:
         """Put what `merge` makes of a key's siblings into their place, as `Session.update` does."""
-        return await self._run(self._core.update(key, merge, default, WriteOptions(acks, None, wait, timeout)))
+        return await self._run(self._core.update(key, merge, default, WriteOptions(acks, None, wait, timeout, ttl=ttl)))
 
-    async def resolve(self, key: str, merge: Merge, *, timeout: float | None = None) -> str | None:
+    async def resolve(
+        self, key: str, merge: Merge, *, ttl: float | None = None, timeout: float | None = None
+    ) -> str | None:
         """Merge a key's siblings if there are several; returns the value that the key has then."""
-        return await self._run(self._core.resolve(key, merge, WriteOptions(timeout=timeout)))
+        return await self._run(self._core.resolve(key, merge, WriteOptions(timeout=timeout, ttl=ttl)))
 
     async def keys(self, prefix: str = "", *, timeout: float | None = None) -> AsyncIterator[str]:
         """List the keys that begin with `prefix`, in byte order; `timeout` is for each thousand of them."""
@@ -157,6 +216,16 @@ class AsyncSession:
             page, after = await self._run(self._core.keys(prefix, after, timeout))
             for key in page:
                 yield key
+            if after is None:
+                return
+
+    async def items(self, prefix: str = "", *, timeout: float | None = None) -> AsyncIterator[Item]:
+        """List the keys that begin with `prefix`, each with its newest value; each page is as of one instant."""
+        after: str | None = None
+        while True:
+            page, after = await self._run(self._core.items(prefix, after, timeout))
+            for item in page:
+                yield item
             if after is None:
                 return
 

@@ -84,8 +84,10 @@ def check_header(what: str, text: str, problem: str) -> None:
 class Write:
     """What makes a call a write: its values and the name that it goes by."""
 
-    values: Mapping[str, str | None]
+    values: Mapping[str, str | bytes | None]
     idempotency_key: str
+    # The node that may have made it in an earlier call. No other node is asked.
+    pinned: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +171,7 @@ def retry_after(answer: Answer) -> float:
 def perform(settings: Settings, call: Call, home: str | None, deadline: float) -> Program[tuple[str, Answer]]:
     """Make a call, at `home` first; returns who answered it."""
     tries = settings.tries(home, deadline, write=call.write is not None)
+    tries.pinned = call.write.pinned if call.write else None
     while (choice := tries.next()) is not None:
         if not isinstance(choice, str):
             yield choice

@@ -42,10 +42,13 @@ class OutcomeUnknown(CausewayError):
 
     It was not sent to another node: that could have made it twice. Whoever accepts two equal siblings sends it again
     with `session.set(error.values, idempotency_key=error.idempotency_key)`. It then is one write wherever the first
-    has arrived, and beside it where not.
+    has arrived, and beside it where not. Pass the same `ttl` as the first time.
+
+    Repeat an `add` only with `retry_of=error`. A `touch` or a `delete_prefix` can simply be called again; it has no
+    `values`, and the latter no `idempotency_key`.
     """
 
-    def __init__(self, node: str, idempotency_key: str, values: Mapping[str, str | None], reason: str) -> None:
+    def __init__(self, node: str, idempotency_key: str, values: Mapping[str, Any], reason: str) -> None:
         self.node = node
         self.idempotency_key = idempotency_key
         self.values = dict(values)
@@ -57,7 +60,7 @@ class BadAnswer(CausewayError):
 
 
 class SiblingsLeftOut(CausewayError):
-    """A key has siblings that a node did not show, because all are too large for one answer.
+    """A key has siblings that a node did not show, because they are not text or too large for one answer.
 
     Merging the others would drop these unread.
     """
@@ -65,7 +68,10 @@ class SiblingsLeftOut(CausewayError):
     def __init__(self, key: str, left_out: int) -> None:
         self.key = key
         self.left_out = left_out
-        super().__init__(f"{left_out} siblings of the key {key!r} are too large to be read with the others")
+        super().__init__(
+            f"{left_out} siblings of the key {key!r} are not text, or are too large to be read with the others: "
+            "read it with read_bytes, or replace it with set"
+        )
 
 
 class Problem(CausewayError):
@@ -116,6 +122,17 @@ class IdempotencyKeyReused(Problem):
     """The idempotency key is that of another write."""
 
 
+class NotACounter(Problem):
+    """`add` found a value that is not a counter under `members["key"]`: delete it, or use another key."""
+
+
+class NotSupportedYet(Problem):
+    """A member of the cluster is too old for bytes, expiries and counters: upgrade it.
+
+    `members["node"]` and `members["address"]` name that member.
+    """
+
+
 class Unavailable(Problem):
     """The nodes that answer can't do it now: too busy, stopping, about to be removed, read-only, or out of room."""
 
@@ -142,6 +159,8 @@ _BY_TYPE: dict[str, type[Problem]] = {
     "/problems/bad-context": BadContext,
     "/problems/too-many-siblings": TooManySiblings,
     "/problems/idempotency-key-reused": IdempotencyKeyReused,
+    "/problems/not-a-counter": NotACounter,
+    "/problems/not-supported-yet": NotSupportedYet,
     "/problems/context-not-reached": ContextNotReached,
 }
 

@@ -6,13 +6,13 @@ import json
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from urllib.parse import urlencode
 
 from causeway_client import _errors as errors
+from causeway_client import _json
 from causeway_client._calls import Call, Settings, Write, ask_once, check_header, perform
-from causeway_client._values import Sibling, Siblings, Written
+from causeway_client._values import Deleted, Item, Siblings, Value, Written
 
 if TYPE_CHECKING:
     from causeway_client._steps import Answer, Program, Result
@@ -37,6 +37,8 @@ class WriteOptions:
     wait: float | None = None
     timeout: float | None = None
     idempotency_key: str | None = None
+    ttl: float | None = None
+    pinned: str | None = None
 
 
 @dataclass(slots=True)
@@ -56,23 +58,59 @@ class SessionCore:
     def _carried(self) -> str:
         return (self.context or "").partition(_BEHIND)[0]
 
-    def read(self, keys: Iterable[str], timeout: float | None) -> Program[dict[str, Siblings]]:
-        """Read all siblings of keys: as of one instant, if they fit into one answer."""
+    def read(
+        self, keys: Iterable[str], timeout: float | None, *, binary: bool = False
+    ) -> Program[dict[str, Siblings[Any]]]:
+        """Read all siblings of keys, as text or as bytes: as of one instant, if they fit into one answer."""
         deadline = self.settings.deadline(timeout)
         asked = list(dict.fromkeys(keys))
-        found: dict[str, Siblings] = {}
+        found: dict[str, Siblings[Any]] = {}
         left = asked
         while left:
-            shown = yield from self._read(left, deadline)
+            shown = yield from self._read(left, deadline, binary=binary)
             if not shown:
                 raise errors.BadAnswer(f"{self.home} shows none of the keys that it was asked for")
             found |= {siblings.key: siblings for siblings in shown}
             left = [key for key in left if key not in found]
         return {key: found[key] for key in asked}
 
-    def set(self, values: Mapping[str, str | None], options: WriteOptions) -> Program[Written]:
+    def set(self, values: Mapping[str, Value | None], options: WriteOptions) -> Program[Written[Value]]:
         """Write and delete, all or nothing."""
         return (yield from self._set(values, options, self.settings.deadline(options.timeout)))
+
+    def touch(self, keys: Sequence[str], options: WriteOptions) -> Program[Written]:
+        """Give keys another expiry."""
+        deadline = self.settings.deadline(options.timeout)
+        return (yield from self._set({}, options, deadline, touch=list(dict.fromkeys(keys)), ttl=options.ttl))
+
+    def add(
+        self,
+        amounts: Mapping[str, int],
+        values: Mapping[str, str | None],
+        retry_of: errors.OutcomeUnknown | None,
+        options: WriteOptions,
+    ) -> Program[Written]:
+        """Add to counters. A retry goes only to the node of the first attempt: another node could count it again."""
+        if retry_of is not None:
+            if retry_of.node not in self.settings.nodes.urls:
+                raise ValueError(f"the add can be retried only at {retry_of.node}: use a client that has this node")
+            options = replace(options, idempotency_key=retry_of.idempotency_key, pinned=retry_of.node)
+        return (yield from self._set(values, options, self.settings.deadline(options.timeout), add=dict(amounts)))
+
+    def delete_prefix(self, prefix: str, options: WriteOptions) -> Program[Deleted]:
+        """Delete the keys with a prefix, in as many requests as the node needs."""
+        # The first answer gives the session a context, which must not narrow the later requests.
+        replaces = options.replaces or ("seen" if self._carried else "held")
+        path = _path("/keys", {"prefix": prefix, "acks": options.acks, "replaces": replaces})
+        count, enough, more = 0, True, True
+        while more:
+            wait = self._wait(options.wait, needed=options.acks is not None)
+            call = Call("DELETE", path, wait=wait, write=Write({}, ""))
+            answer = yield from self._call(call, self.settings.deadline(options.timeout))
+            deleted, more = _parsed(answer, lambda body: (body["deleted"], body["more"]))
+            count += deleted
+            enough &= answer.status != _NOT_ENOUGH
+        return Deleted(count, enough)
 
     def update(self, key: str, merge: Merge, default: str | None, options: WriteOptions) -> Program[Written]:
         """Put what `merge` makes of a key's siblings into their place."""
@@ -98,6 +136,15 @@ class SessionCore:
 
         return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
 
+    def items(self, prefix: str, after: str | None, timeout: float | None) -> Program[tuple[list[Item], str | None]]:
+        """List keys with their newest values: a page, and where the next one begins."""
+        path = _page("/keys", prefix, after, 1000) + "&values=true&resolve=newest"
+
+        def parse(body: Mapping[str, Any]) -> tuple[list[Item], str | None]:
+            return [_json.item(entry) for entry in body["keys"]], body["next"]
+
+        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
+
     def conflicts(
         self, prefix: str, after: str | None, timeout: float | None
     ) -> Program[tuple[list[Siblings], str | None]]:
@@ -105,12 +152,15 @@ class SessionCore:
         path = _page("/conflicts", prefix, after, 100)
 
         def parse(body: Mapping[str, Any]) -> tuple[list[Siblings], str | None]:
-            return _all_siblings(body), body["next"]
+            return _json.all_siblings(body), body["next"]
 
         return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
 
-    def _read(self, keys: Sequence[str], deadline: float, wait: float | None = None) -> Program[list[Siblings]]:
-        return (yield from self._ask("/read?resolve=all", {"keys": keys}, _all_siblings, deadline, wait))
+    def _read(
+        self, keys: Sequence[str], deadline: float, wait: float | None = None, *, binary: bool = False
+    ) -> Program[list[Siblings[Any]]]:
+        path = _path("/read", {"resolve": "all", "values": "base64" if binary else None})
+        return (yield from self._ask(path, {"keys": keys}, _json.all_siblings, deadline, wait))
 
     def _read_to_merge(self, key: str, options: WriteOptions, deadline: float) -> Program[Siblings]:
         shown = yield from self._read([key], deadline, options.wait)
@@ -135,19 +185,32 @@ class SessionCore:
                     raise
             siblings = yield from self._read_to_merge(siblings.key, options, deadline)
 
-    def _set(self, values: Mapping[str, str | None], options: WriteOptions, deadline: float) -> Program[Written]:
+    def _set(
+        self, values: Mapping[str, Value | None], options: WriteOptions, deadline: float, **other_fields: object
+    ) -> Program[Written[Value]]:
         made = dict(values)
+        fields = (_json.value_fields(made) | other_fields) or {"values": {}}
+        if options.ttl is not None:
+            fields["ttl"] = options.ttl
         name = options.idempotency_key or str(uuid.uuid4())
         check_header("the idempotency key", name, "/problems/bad-header")
         path = _path("/set", {"acks": options.acks, "replaces": options.replaces})
         headers = {"idempotency-key": name}
         wait = self._wait(options.wait, needed=options.acks is not None)
-        call = Call("PATCH", path, headers, _dumped({"values": made}), wait, Write(made, name))
+        call = Call("PATCH", path, headers, _dumped(fields), wait, Write(made, name, options.pinned))
         answer = yield from self._call(call, deadline)
 
-        def parse(body: Mapping[str, Any]) -> Written:
-            replayed = answer.headers.get("idempotency-replayed") == "true"
-            return Written(made, body["dot"], tuple(body["durable_on"]), answer.status != _NOT_ENOUGH, replayed)
+        def parse(body: Mapping[str, Any]) -> Written[Value]:
+            return Written(
+                values=made,
+                dot=body["dot"],
+                durable_on=tuple(body["durable_on"]),
+                enough=answer.status != _NOT_ENOUGH,
+                replayed=answer.headers.get("idempotency-replayed") == "true",
+                sums={key: int(total) for key, total in dict(body.get("values", {})).items()},
+                missing=tuple(body.get("missing", ())),
+                expires_at=_json.expiry(answer.headers.get("causeway-expires")),
+            )
 
         return _parsed(answer, parse)
 
@@ -214,7 +277,7 @@ def _page(path: str, prefix: str, after: str | None, limit: int) -> str:
 
 def _dumped(body: Mapping[str, Any]) -> bytes:
     # What is not Unicode (half of a surrogate pair) is refused here.
-    return json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
+    return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
 
 
 def _parsed(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> Result:
@@ -222,20 +285,3 @@ def _parsed(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> Res
         return parse(json.loads(answer.body))
     except (ValueError, KeyError, TypeError) as error:
         raise errors.BadAnswer(f"an answer is not as a node's: {error!r}") from error
-
-
-def _all_siblings(body: Mapping[str, Any]) -> list[Siblings]:
-    return [
-        Siblings(entry["key"], tuple(_sibling(sibling) for sibling in entry["siblings"]), entry.get("left_out", 0))
-        for entry in body["keys"]
-    ]
-
-
-def _sibling(members: Mapping[str, Any]) -> Sibling:
-    return Sibling(
-        value=members["value"],
-        dot=members["dot"],
-        node=members["node"],
-        written_at=datetime.fromisoformat(members["written_at"]),
-        arrival=members["arrival"],
-    )

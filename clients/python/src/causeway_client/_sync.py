@@ -21,9 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
     from types import TracebackType
 
+    from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
     from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
-    from causeway_client._values import Event, Siblings, Written
+    from causeway_client._values import Deleted, Event, Item, Siblings, Value, Written
 
 
 class Client:
@@ -54,14 +55,20 @@ class Client:
         return Session(self, context)
 
     def watch(
-        self, prefix: str = "", *, cursor: str | None = None, timeout: float | None = None, silence: float = 45.0
+        self,
+        prefix: str = "",
+        *,
+        key: str | None = None,
+        cursor: str | None = None,
+        timeout: float | None = None,
+        silence: float = 45.0,
     ) -> Watch:
-        """Watch the keys that begin with `prefix`: from now on, or behind the `cursor` of an event.
+        """Watch one `key`, or the keys that begin with `prefix`: from now on, or behind the `cursor` of an event.
 
         `"0"` is the cursor before everything that a node still remembers. `timeout` is how long a watch that was cut
         off may take to go on, `silence` after how long without a word it counts as cut off.
         """
-        return Watch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout))
+        return Watch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout, key=key))
 
     def close(self) -> None:
         """End all connections."""
@@ -133,30 +140,93 @@ class Session:
             self._core.defer_context()
 
     def read(self, key: str, *, timeout: float | None = None) -> Siblings:
-        """Read all siblings of a key."""
+        """Read all siblings of a key that are text."""
         return self.read_many([key], timeout=timeout)[key]
 
     def read_many(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Siblings]:
         """Read all siblings of many keys, as of one instant unless these are more than 8 MiB."""
         return self._run(self._core.read(list(keys), timeout))
 
+    def read_bytes(self, key: str, *, timeout: float | None = None) -> Siblings[bytes]:
+        """Read all siblings of a key as bytes, whether or not they are text."""
+        return self.read_many_bytes([key], timeout=timeout)[key]
+
+    def read_many_bytes(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Siblings[bytes]]:
+        """Read many keys as `read_many` does, as bytes."""
+        return self._run(self._core.read(list(keys), timeout, binary=True))
+
     def set(
         self,
-        values: Mapping[str, str | None],
+        values: Mapping[str, Value | None],
         *,
+        ttl: float | None = None,
         acks: Acks | None = None,
         replaces: Replaces | None = None,
         wait: float | None = None,
         timeout: float | None = None,
         idempotency_key: str | None = None,
-    ) -> Written:
+    ) -> Written[Value]:
         """Write keys, and delete those whose value is `None`: all or nothing, visible at once.
 
         It replaces what the session has seen, or (in a session without a context, or with `replaces="held"`) what its
-        node holds. With `acks`, it waits for so many nodes, for `wait` seconds.
+        node holds. With `acks`, it waits for so many nodes, for `wait` seconds. The values are text or bytes. They
+        expire after `ttl` seconds; without it, never.
         """
-        options = WriteOptions(acks, replaces, wait, timeout, idempotency_key)
+        options = WriteOptions(acks, replaces, wait, timeout, idempotency_key, ttl)
         return self._run(self._core.set(values, options))
+
+    def touch(
+        self,
+        keys: str | Iterable[str],
+        *,
+        ttl: float | None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+    ) -> Written:
+        """Let the values of keys expire in `ttl` seconds, or never.
+
+        A touch writes no value, so it never undoes a delete or a change. `missing` in the result lists the keys that
+        had no value.
+        """
+        listed = [keys] if isinstance(keys, str) else list(keys)
+        return self._run(self._core.touch(listed, WriteOptions(acks, None, wait, timeout, ttl=ttl)))
+
+    def add(
+        self,
+        amounts: Mapping[str, int],
+        *,
+        values: Mapping[str, str | None] | None = None,
+        ttl: float | None = None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+        retry_of: OutcomeUnknown | None = None,
+    ) -> Written:
+        """Add to counters, and write `values` in the same op.
+
+        `sums` in the result has the new sums. Without `ttl`, a counter keeps its expiry. After `OutcomeUnknown`, repeat
+        the call with `retry_of=error`: it goes to the same node, and counts once while that node remembers the
+        idempotency key (at most ten minutes).
+        """
+        options = WriteOptions(acks, None, wait, timeout, ttl=ttl)
+        return self._run(self._core.add(amounts, values or {}, retry_of, options))
+
+    def delete_prefix(
+        self,
+        prefix: str,
+        *,
+        replaces: Replaces | None = None,
+        acks: Acks | None = None,
+        wait: float | None = None,
+        timeout: float | None = None,
+    ) -> Deleted:
+        """Delete the keys that begin with `prefix`.
+
+        It replaces the same values as `set` would. More keys than fit into one write take several, each with its own
+        `timeout`; after an error, some keys may be deleted.
+        """
+        return self._run(self._core.delete_prefix(prefix, WriteOptions(acks, replaces, wait, timeout)))
 
     def update(
         self,
@@ -164,6 +234,7 @@ class Session:
         merge: Merge,
         *,
         default: str | None = None,
+        ttl: float | None = None,
         acks: Acks | None = None,
         wait: float | None = None,
         timeout: float | None = None,
@@ -171,19 +242,28 @@ class Session:
         """Read a key's siblings, and put what `merge` makes of their values into their place.
 
         `merge` gets at least one value if there is a `default`, which stands in for a key that has none; `None` from it
-        deletes the key. It may be called again, and must not use the session.
+        deletes the key. It may be called again, and must not use the session. The result expires only with `ttl`.
         """
-        return self._run(self._core.update(key, merge, default, WriteOptions(acks, None, wait, timeout)))
+        return self._run(self._core.update(key, merge, default, WriteOptions(acks, None, wait, timeout, ttl=ttl)))
 
-    def resolve(self, key: str, merge: Merge, *, timeout: float | None = None) -> str | None:
+    def resolve(self, key: str, merge: Merge, *, ttl: float | None = None, timeout: float | None = None) -> str | None:
         """Merge a key's siblings if there are several; returns the value that the key has then."""
-        return self._run(self._core.resolve(key, merge, WriteOptions(timeout=timeout)))
+        return self._run(self._core.resolve(key, merge, WriteOptions(timeout=timeout, ttl=ttl)))
 
     def keys(self, prefix: str = "", *, timeout: float | None = None) -> Iterator[str]:
         """List the keys that begin with `prefix`, in byte order; `timeout` is for each thousand of them."""
         after: str | None = None
         while True:
             page, after = self._run(self._core.keys(prefix, after, timeout))
+            yield from page
+            if after is None:
+                return
+
+    def items(self, prefix: str = "", *, timeout: float | None = None) -> Iterator[Item]:
+        """List the keys that begin with `prefix`, each with its newest value; each page is as of one instant."""
+        after: str | None = None
+        while True:
+            page, after = self._run(self._core.items(prefix, after, timeout))
             yield from page
             if after is None:
                 return

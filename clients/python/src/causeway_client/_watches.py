@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import urlencode
 
 from causeway_client import _errors as errors
+from causeway_client import _json
 from causeway_client._calls import Call, Settings, Verdict, judge, members_of, retry_after
 from causeway_client._sse import EventParser, RawEvent
 from causeway_client._steps import Answer, Failure, Open, Outcome, Pause, Piece, Receive, Request, Tell, WatchProgram
-from causeway_client._values import Entry, Event
+from causeway_client._values import Event
 
 if TYPE_CHECKING:
     from causeway_client._nodes import Tries
@@ -59,17 +60,28 @@ class WatchCore:
     fresh: bool
     # The node that it was at last, where it also begins anew.
     home: str | None = None
+    # The only key that is watched, in place of a prefix.
+    key: str | None = None
 
     @classmethod
     def begin(
-        cls, settings: Settings, prefix: str, cursor: str | None, silence: float, timeout: float | None
+        cls,
+        settings: Settings,
+        prefix: str,
+        cursor: str | None,
+        silence: float,
+        timeout: float | None,
+        *,
+        key: str | None = None,
     ) -> WatchCore:
         """Make a watch that goes on behind a cursor, or begins now."""
+        if prefix and key is not None:
+            raise ValueError("a watch takes a prefix or a key, not both")
         settings.deadline(timeout)
         within = settings.timeout if timeout is None else timeout
         identity, _, node = (cursor or "").partition("@")
         fresh = not node and identity in ("", BEGINNING)
-        return cls(settings, prefix, identity or None, node or None, silence, within, fresh)
+        return cls(settings, prefix, identity or None, node or None, silence, within, fresh, key=key)
 
     @property
     def cursor(self) -> str | None:
@@ -124,6 +136,8 @@ class WatchCore:
 
     def _request(self, node: str, deadline: float) -> Request:
         query = {"prefix": self.prefix} if self.prefix else {}
+        if self.key is not None:
+            query["key"] = self.key
         if self.id is not None and node == (self.node or node):
             query["after"] = self.id
         path = f"/watch?{urlencode(query)}" if query else "/watch"
@@ -193,7 +207,6 @@ def _event(raw: RawEvent, members: Mapping[str, Any], cursor: str) -> Event | No
     if raw.name == "start":
         return Event("start", cursor, context=members["context"], node=members["node"])
     if raw.name == "change":
-        entries = (Entry(entry["key"], entry["value"], tuple(entry["replaces"])) for entry in members["entries"])
         written_at = datetime.fromisoformat(members["written_at"])
         return Event(
             "change",
@@ -202,6 +215,6 @@ def _event(raw: RawEvent, members: Mapping[str, Any], cursor: str) -> Event | No
             node=members["node"],
             written_at=written_at,
             trace_id=members["trace_id"],
-            entries=tuple(entries),
+            entries=tuple(map(_json.entry, members["entries"])),
         )
     return None

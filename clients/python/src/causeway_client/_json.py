@@ -1,0 +1,70 @@
+"""Values in the JSON of requests and answers."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from causeway_client._values import Entry, Item, Sibling, Siblings
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+def value_fields(values: Mapping[str, str | bytes | None]) -> dict[str, object]:
+    """Make the fields of a write. Text and deletes use only `values`, which every version of a node knows."""
+    binary = {key: b64encode(value).decode() for key, value in values.items() if isinstance(value, bytes | bytearray)}
+    text = {key: value for key, value in values.items() if key not in binary}
+    return {name: entries for name, entries in (("values", text), ("base64", binary)) if entries}
+
+
+def all_siblings(body: Mapping[str, Any]) -> list[Siblings[Any]]:
+    """Parse keys with their siblings, which are all text or all bytes, as the request chose."""
+    return [Siblings(key["key"], tuple(map(_sibling, key["siblings"])), key.get("left_out", 0)) for key in body["keys"]]
+
+
+def item(members: Mapping[str, Any]) -> Item:
+    """Parse a key of a listing with values."""
+    return Item(
+        key=members["key"],
+        value=members.get("value"),
+        siblings=members["siblings"],
+        binary=_binary(members),
+        expires_at=expiry(members.get("expires_at")),
+        counter=members.get("counter", False),
+    )
+
+
+def entry(members: Mapping[str, Any]) -> Entry:
+    """Parse an entry of a change event."""
+    return Entry(
+        key=members["key"],
+        value=members["value"],
+        replaces=tuple(members["replaces"]),
+        binary=_binary(members),
+        expires_at=expiry(members.get("expires_at")),
+        counter=members.get("counter", False),
+    )
+
+
+def expiry(text: str | None) -> datetime | None:
+    """Parse a time that may be absent."""
+    return None if text is None else datetime.fromisoformat(text)
+
+
+def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
+    binary = _binary(members)
+    return Sibling(
+        value=members["value"] if binary is None else binary,
+        dot=members["dot"],
+        node=members["node"],
+        written_at=datetime.fromisoformat(members["written_at"]),
+        arrival=members["arrival"],
+        expires_at=expiry(members.get("expires_at")),
+        counter=members.get("counter", False),
+    )
+
+
+def _binary(members: Mapping[str, Any]) -> bytes | None:
+    return b64decode(members["base64"], validate=True) if "base64" in members else None
