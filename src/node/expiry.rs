@@ -31,17 +31,23 @@ impl NodeHandle {
         }
     }
 
-    /// Removes one batch of the values that are due. Returns whether it removed any.
+    /// Removes one batch of the values that are due. Returns whether more may be due.
     async fn remove_expired(&self) -> bool {
         let node = self.clone();
         // The store notes a damaged record, and the owner thread logs it.
-        let Ok(Ok(keys)) = spawn_blocking(move || node.due_keys()).await else { return false };
+        let Ok(Ok(mut keys)) = spawn_blocking(move || node.due_keys()).await else { return false };
         if keys.is_empty() {
             return false;
         }
+        let mut bytes = 0;
+        keys.retain(|key| {
+            bytes += key.len();
+            bytes <= MAX_KEY_BYTES
+        });
+        let is_full = keys.len() == MAX_KEYS || bytes > MAX_KEY_BYTES;
         let entries = keys.into_iter().map(|key| (key, Change::RemoveExpired)).collect();
         let written = self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await;
-        written.inspect_err(|error| tracing::debug!(%error, "no expired values were removed")).is_ok()
+        written.inspect_err(|error| tracing::debug!(%error, "no expired values were removed")).is_ok() && is_full
     }
 
     fn due_keys(&self) -> Result<Vec<Key>, StorageError> {
@@ -53,11 +59,6 @@ impl NodeHandle {
         for through in self.view().due_removals(self.members().own) {
             keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
         }
-        let mut bytes = 0;
-        keys.retain(|key| {
-            bytes += key.len();
-            bytes <= MAX_KEY_BYTES
-        });
         Ok(keys)
     }
 }
