@@ -197,10 +197,10 @@ async fn versions_that_do_not_fit_are_said() {
     let refused = fails(&peer(vec![response("400 Bad Request", "text/plain", why.as_bytes())]).await).await;
     assert_eq!(refused.to_string(), format!("it answered 400 Bad Request: {why}"));
     let mut newer = an_answer();
-    newer.receiver.protocol = Protocol { oldest: 3, newest: 4 };
+    newer.receiver.protocol = Protocol { oldest: 8, newest: 9 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected = "its answer can't be read: node 1 speaks versions 3 to 4 of the protocol, this node versions 1 to 2";
+    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node versions 1 to 3";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

@@ -136,3 +136,50 @@ fn largest_agreeing_group(sorted: &[i64]) -> &[i64] {
     });
     groups.max_by_key(|group| group.len()).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
+    const RIGHT: WallMs = WallMs(1_000 * HOUR_MS);
+    const AHEAD: WallMs = WallMs(1_002 * HOUR_MS);
+    const START: MonoMs = MonoMs(0);
+
+    fn started(peers: usize, wall: WallMs) -> ClusterClock {
+        let mut clock = ClusterClock::new(peers);
+        clock.read_own(Now { mono: START, wall });
+        clock
+    }
+
+    #[test]
+    fn a_wrong_clock_counts_only_until_a_majority_agrees() {
+        let mut clock = started(2, AHEAD);
+        clock.read_answer(LinkId(0), RIGHT, START, START);
+        assert_eq!((clock.time().at(START), clock.time().is_agreed), (AHEAD, false));
+        clock.read_answer(LinkId(1), RIGHT, START, START);
+        assert_eq!((clock.time().at(START), clock.time().is_agreed), (RIGHT, true));
+        assert_eq!(clock.time().own_skew_ms, 2 * HOUR_MS as i64);
+    }
+
+    #[test]
+    fn time_runs_on_while_two_members_disagree() {
+        let mut clock = started(1, RIGHT);
+        clock.read_answer(LinkId(0), RIGHT, START, START);
+        clock.read_own(Now { mono: START, wall: AHEAD });
+        assert_eq!(clock.time().at(MonoMs(5)), WallMs(RIGHT.0 + 5));
+        clock.read_answer(LinkId(0), AHEAD, START, START);
+        assert_eq!(clock.time().at(START), AHEAD);
+    }
+
+    #[test]
+    fn late_messages_do_not_set_time_back() {
+        let mut clock = started(2, RIGHT);
+        for link in [LinkId(0), LinkId(1)] {
+            clock.read_answer(link, RIGHT, START, MonoMs(900));
+            clock.read_answer(link, RIGHT, START, MonoMs(HOUR_MS));
+            clock.read_push(link, RIGHT, MonoMs(HOUR_MS));
+        }
+        assert_eq!(clock.time().at(START), RIGHT);
+    }
+}

@@ -332,6 +332,15 @@ mod tests {
     }
 
     #[test]
+    fn requests_are_told_apart_by_kind_amount_and_ttl() {
+        let ttls = [Ttl::Unlimited, Ttl::Millis(1), Ttl::Millis(2)];
+        let with_ttl = ttls.map(|ttl| [Change::Set("1".into(), ttl), Change::Touch(ttl), Change::Add(1, Some(ttl))]);
+        let all = [with_ttl.as_flattened(), &[Change::Add(1, None), Change::Add(-1, None), Change::Delete]].concat();
+        let hashes: BTreeMap<_, _> = all.iter().map(|change| (change_hash("k", change), change)).collect();
+        assert_eq!(hashes.len(), all.len());
+    }
+
+    #[test]
     fn writes_are_told_apart_by_all_of_their_entries_in_whatever_order() {
         let of = |entries: &[(&str, Option<&str>)]| {
             let entries: Vec<(Key, Change)> =

@@ -40,6 +40,11 @@ fn sealed(payload: &[u8]) -> Vec<u8> {
     frame::seal(1, |bytes| bytes.extend_from_slice(payload))
 }
 
+/// Seals a payload with the version of `op`.
+fn sealed_like(op: &crate::replica::Op, payload: &[u8]) -> Vec<u8> {
+    frame::seal(op::encode(op)[0], |bytes| bytes.extend_from_slice(payload))
+}
+
 fn payload_of(op: &crate::replica::Op) -> Vec<u8> {
     let bytes = op::encode(op);
     bytes[1..bytes.len() - 4].to_vec()
@@ -145,8 +150,8 @@ proptest! {
         let payload = payload_of(&op);
         let mut rewriter = Rewriter { from: &payload, picks: picks.iter().cycle(), to: Vec::new() };
         rewriter.item();
-        check(&sealed(&rewriter.to));
-        prop_assert_eq!(op::decode(&sealed(&rewriter.to)).is_ok(), rewriter.to == payload);
+        check(&sealed_like(&op, &rewriter.to));
+        prop_assert_eq!(op::decode(&sealed_like(&op, &rewriter.to)).is_ok(), rewriter.to == payload);
     }
 
     #[test]
@@ -162,7 +167,7 @@ proptest! {
             true => fields[at] = moved,
             false => fields.insert(at, moved),
         }
-        check(&sealed(&with_fields(&fields)));
+        check(&sealed_like(&op, &with_fields(&fields)));
     }
 
     #[test]
@@ -170,7 +175,7 @@ proptest! {
         let mut payload = payload_of(&op);
         let at = at.index(payload.len());
         payload[at] = byte;
-        check(&sealed(&payload));
+        check(&sealed_like(&op, &payload));
     }
 }
 

@@ -14,8 +14,8 @@ use crate::format::report::{
 };
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
-    Checkpoint, Echo, Entry, Key, Op, Protocol, Push, PushAnswer, Rejection, Sibling, Siblings, Statement, Totals,
-    TraceContext,
+    Checkpoint, Echo, Entry, Expiry, Key, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling, Siblings,
+    Statement, Totals, TraceContext, Ttl, Value,
 };
 
 pub(super) fn origin(node: u32, incarnation: u64) -> Origin {
@@ -112,7 +112,7 @@ fn statement(node: u32) -> Statement {
         boot: 0xb007_b007_b007_b007,
         number: 300,
         vector: vector(),
-        protocol: Protocol::OWN,
+        protocol: Protocol { oldest: 1, newest: 2 },
         wants_state: false,
         clock: None,
     }
@@ -285,4 +285,44 @@ pub(super) fn report_with_damage() -> NodeReport {
 pub(super) fn context_with_dots() -> CausalContext {
     let dots = vec![dot(2, 0x5555_6666_7777_8888, 9), dot(1, 0x1111_2222_3333_4444, 11)];
     CausalContext { wait: vector(), seen: SeenOps { vector: [dot(1, 2, 3)].into_iter().collect(), dots } }
+}
+
+fn expiry() -> Expiry {
+    Expiry::new(Hlc(99), WallMs(1_000), Ttl::Millis(500))
+}
+
+/// Bytes, an add and a touch.
+pub(super) fn extended_op() -> Op {
+    let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
+    let entries = vec![
+        Entry::new("b".into(), Some(Value::from_bytes(b"\xff")), vec![]),
+        touching(Entry::new("c".into(), Some(Value::Counter(-2)), vec![dot(4, 5, 6)])),
+        touching(Entry::new("t".into(), None, vec![])),
+    ];
+    let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
+    Op {
+        dot: dot(4, 5, 7),
+        deps: vec![],
+        hlc: Hlc(99),
+        entries,
+        idempotency_key: Some("i".into()),
+        request,
+        ..plain_op()
+    }
+}
+
+pub(super) fn extended_siblings() -> Siblings {
+    Siblings::new(vec![
+        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Counter(-2)),
+        Sibling { expiry: expiry(), ..Sibling::without_value(dot(4, 5, 6), Hlc(99), 2) },
+    ])
+}
+
+pub(super) fn identity_with_versions() -> StoredIdentity {
+    StoredIdentity { format: 6, began_empty: true, peer_versions: [("http://a".to_owned(), 3)].into(), ..identity() }
+}
+
+pub(super) fn answer_with_clock() -> PushAnswer {
+    let (protocol, clock) = (Protocol { oldest: 1, newest: 3 }, Some(WallMs(1_000)));
+    PushAnswer { receiver: Statement { protocol, clock, ..answer().receiver }, ..answer() }
 }

@@ -1,7 +1,7 @@
 //! Golden bytes. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the protocol),
 //! `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
-//! directory format 5. Released fixtures never change. A new version gets its own directory, and the old ones must
-//! still be readable.
+//! directory format 5, `fixtures/protocol3` what version 3 adds. Released fixtures never change. A new version gets its
+//! own directory, and the old ones must still be readable.
 
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
@@ -35,6 +35,10 @@ golden!(
     |siblings: &_| siblings::encode_without(siblings, &[examples::dot(1, 0x1111_2222_3333_4444, 7)].into()),
     siblings::decode_stored
 );
+golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
+golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, siblings::decode_stored);
+golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
+golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);

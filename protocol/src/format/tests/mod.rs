@@ -142,10 +142,10 @@ proptest! {
 fn a_newer_version_is_named_and_not_taken_for_damage() {
     for (name, decode) in DECODERS {
         let newer = frame::seal(9, |bytes| bytes.extend_from_slice(b"who knows"));
-        assert!(matches!(decode(&newer), Err(FormatError::Version { found: 9, newest: 1, .. })), "{name}");
+        assert!(matches!(decode(&newer), Err(FormatError::Version { found: 9, .. })), "{name}");
     }
     let error = op::decode(&frame::seal(9, |_| {})).unwrap_err();
-    assert_eq!(error.to_string(), "op has version 9, the newest known here is 1");
+    assert_eq!(error.to_string(), "op has version 9, the newest known here is 2");
 }
 
 /// For an older node, a rejection of an unknown kind is one that it can't read, and no more.

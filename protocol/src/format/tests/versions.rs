@@ -48,12 +48,12 @@ fn a_node_without_a_version_in_common_is_named_with_what_both_speak() {
     let error = message::decode_push(&push_of_a_newer_version(7, 9)).unwrap_err();
     assert!(error.is_of_another_version());
     let expected =
-        "node 0 speaks versions 7 to 9 of the protocol, this node versions 1 to 2: upgrade the older of them";
+        "node 0 speaks versions 7 to 9 of the protocol, this node versions 1 to 3: upgrade the older of them";
     assert_eq!(error.to_string(), expected);
     let mut later = answer();
-    later.receiver.protocol = Protocol { oldest: 3, newest: 3 };
+    later.receiver.protocol = Protocol { oldest: 9, newest: 9 };
     let error = message::decode_answer(&message::encode_answer(&later)).unwrap_err();
-    assert!(error.to_string().starts_with("node 1 speaks version 3 of the protocol"), "{error}");
+    assert!(error.to_string().starts_with("node 1 speaks version 9 of the protocol"), "{error}");
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn a_newer_format_is_refused() {
     for bytes in [identity::encode(&newer), frame::seal(directory::EXTENDED_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
-        assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 6, newest: 5, .. }));
+        assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 7, newest: 6, .. }));
         assert_eq!(contents(&path(&directory)), before);
     }
 }
