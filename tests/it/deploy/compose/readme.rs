@@ -64,6 +64,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
         tokio::task::spawn_blocking(move || run_section(document, heading, &mut Command::new("bash"))).await.unwrap();
     };
     type_section(README, "## Try a partition").await;
+    type_section(GUIDE, "## Recipes").await;
     let walk = "## Try a partition: containers";
     lines_to_type(GUIDE, walk).for_each(|line| clone.types(line));
     until_healthy();
