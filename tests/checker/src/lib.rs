@@ -4,6 +4,8 @@
 //! The run time is nearly linear in the length of the history. The checker shares no code with the product. It judges
 //! by what clients were told (dots, vectors, values), and uses the clock only to see whether one request ended before
 //! another began.
+//!
+//! [`values`] checks expiries and counters, which takes a view into the nodes.
 
 mod build;
 mod ghosts;
@@ -17,6 +19,7 @@ mod properties;
 mod replaced;
 mod replay;
 mod report;
+pub mod values;
 
 pub use report::{MAX_VIOLATIONS, Report, Violation};
 

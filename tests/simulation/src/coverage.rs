@@ -98,14 +98,60 @@ pub const EXPECTED: &[&str] = &[
     "entry known only by implication",
 ];
 
+/// The situations that must also occur if the schedules are extended.
+pub const EXTENDED: &[&str] = &[
+    // Time.
+    "time skipped",
+    "answer too slow to tell the time",
+    "wrong clock outvoted",
+    "cluster time wrong with the own clock",
+    "cluster time wrong despite the own clock",
+    // Removal.
+    "removal by the writer",
+    "removal by another node",
+    "removal from several keys",
+    "removal on a wiped or restored volume",
+    "removal while a state is coming in",
+    "removal no longer due",
+    // Counters.
+    "counter beside a plain value",
+    "part inherits an expiry",
+    "counter partly expired",
+    "sum beyond 64 bits",
+    "add beside a part of another incarnation",
+    "add replaced expired values",
+    "add on a wiped or restored volume",
+    "add on a copied volume",
+    "state has a part of a counter",
+    "add refused: not a counter",
+    "add known by its name",
+    // Bytes and expiries.
+    "bytes that are not text",
+    "expired value hidden",
+    "renewal of a value that is gone",
+    "renewals with equal stamps",
+    "renewal lost against a newer one",
+    "hidden value renewed",
+    "touch of a missing key",
+    "stamp raised above the clock",
+    "state has a newer expiry",
+    "state has an older expiry",
+];
+
 /// How often each situation occurred.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
-        debug_assert!(EXPECTED.contains(&what), "'{what}' is not in the list");
+        debug_assert!(EXPECTED.contains(&what) || EXTENDED.contains(&what), "'{what}' is not in the list");
         *self.0.entry(what).or_default() += 1;
+    }
+
+    pub fn count_if(&mut self, occurred: bool, what: &'static str) {
+        if occurred {
+            self.count(what);
+        }
     }
 
     pub fn add(&mut self, other: &Coverage) {
@@ -115,12 +161,13 @@ impl Coverage {
     }
 
     /// The situations that never occurred.
-    pub fn missing(&self) -> Vec<&'static str> {
-        EXPECTED.iter().copied().filter(|what| !self.0.contains_key(what)).collect()
+    pub fn missing(&self, is_extended: bool) -> Vec<&'static str> {
+        self.iter(is_extended).filter(|(_, count)| *count == 0).map(|(what, _)| what).collect()
     }
 
     /// All situations with their counts.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        EXPECTED.iter().map(|what| (*what, self.0.get(what).copied().unwrap_or(0)))
+    pub fn iter(&self, is_extended: bool) -> impl Iterator<Item = (&'static str, u64)> {
+        let more = if is_extended { EXTENDED } else { &[] };
+        EXPECTED.iter().chain(more).map(|what| (*what, self.0.get(what).copied().unwrap_or(0)))
     }
 }

@@ -1,5 +1,6 @@
 //! Simulates whole Causeway clusters in one thread: the real replica and formats with a simulated network, disks,
-//! clocks and clients. A seed decides everything. The checker judges what the clients saw.
+//! clocks and clients. A seed decides everything. The checker judges what the clients saw. In *extended* schedules,
+//! clients also use bytes, expiries and counters, and the checker judges a journal of the nodes.
 //!
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
@@ -22,14 +23,17 @@ mod tests;
 pub mod volume;
 pub mod world;
 
-use causeway_checker::{Report, Violation, check};
+use causeway_checker::{Report, Violation, check, values};
 
 /// Microseconds of simulated time.
 pub type Micros = u64;
 
-/// Judges what the clients saw. A panic is a violation of its own: no fault may make a node panic.
+/// Judges the history of a plain schedule, or the journal of an extended one. A panic is a violation of its own: no
+/// fault may make a node panic.
 pub fn judge(record: &recorder::Record) -> Report {
-    let Some(message) = &record.panic else { return check(&record.history) };
+    let Some(message) = &record.panic else {
+        return if record.journal.is_empty() { check(&record.history) } else { values::check(&record.journal) };
+    };
     let violation = Violation { property: "no-panic", events: Vec::new(), message: message.clone() };
     Report { violations: vec![violation], ..Report::default() }
 }

@@ -1,6 +1,6 @@
 //! Machines: each has a volume, a clock, and at most one process.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
@@ -13,7 +13,7 @@ use crate::world::WorldEvent;
 use crate::world::state_transfer::{IncomingTransfer, Installation, OutgoingTransfer, PendingPush};
 
 /// The wall-clock time at which simulations begin.
-const BEGIN_MS: i64 = 1_800_000_000_000;
+const BEGIN_MS: u64 = 1_800_000_000_000;
 
 pub struct Machine {
     /// The node id in its configuration. Machines with the same id are copies, each with its own volume.
@@ -31,6 +31,8 @@ pub struct Machine {
     pub slow: bool,
     /// How far its wall clock is off.
     pub skew_ms: i64,
+    /// How much time was skipped; the same on all machines.
+    pub skipped_ms: u64,
     /// The time at which its wall clock stands still.
     pub frozen: Option<WallMs>,
     /// The node may have forgotten idempotency keys of writes from before this time: they are lost with the volume, and
@@ -87,6 +89,9 @@ pub struct Process {
     pub waiting: Vec<usize>,
     /// The largest number of ops seen in its delivery buffer.
     pub most_waiting: usize,
+    /// The members whose wall clock it knows from a timely answer, and its own node.
+    pub clocks_heard: BTreeSet<NodeId>,
+    /// When it started, skipped time included.
     started: Micros,
     requests: u64,
 }
@@ -103,6 +108,7 @@ impl Machine {
             unsure: None,
             slow: false,
             skew_ms: 0,
+            skipped_ms: 0,
             frozen: None,
             remembers_since: 0,
             replaced: None,
@@ -122,9 +128,11 @@ impl Machine {
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
         let seed = Seed { boot, random: self.rng.u64(..) };
+        let mut replica = Replica::new(options, seed, self.volume.recover());
+        replica.set_time(Now { mono: MonoMs(0), ..self.now(now) });
         self.process = Some(Process {
             boot,
-            replica: Replica::new(options, seed, self.volume.recover()),
+            replica,
             staged: Vec::new(),
             committing: None,
             is_committing: false,
@@ -139,16 +147,22 @@ impl Machine {
             tries,
             waiting: Vec::new(),
             most_waiting: 0,
-            started: now,
+            clocks_heard: BTreeSet::from([self.node]),
+            started: now + self.skipped_ms * 1_000,
             requests: 0,
         });
     }
 
     /// The times that its clocks show.
     pub fn now(&self, now: Micros) -> Now {
-        let started = self.process.as_ref().map_or(now, |process| process.started);
-        let wall = self.frozen.unwrap_or(WallMs((BEGIN_MS + (now / 1_000) as i64 + self.skew_ms) as u64));
-        Now { mono: MonoMs((now - started) / 1_000), wall }
+        let uptime = self.process.as_ref().map_or(0, |process| now + self.skipped_ms * 1_000 - process.started);
+        let wall = self.frozen.unwrap_or(WallMs(self.true_ms(now).saturating_add_signed(self.skew_ms)));
+        Now { mono: MonoMs(uptime / 1_000), wall }
+    }
+
+    /// The time that a correct wall clock shows.
+    pub fn true_ms(&self, now: Micros) -> u64 {
+        BEGIN_MS + now / 1_000 + self.skipped_ms
     }
 
     /// Whether the machine runs, is not paused, and has no disk fault.

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use causeway_simulation::coverage::Coverage;
-use causeway_simulation::schedule::{Schedule, generate};
+use causeway_simulation::schedule::{Schedule, generate, generate_extended};
 use causeway_simulation::{judge, shrink, violations, world};
 use clap::{Parser, Subcommand};
 
@@ -14,6 +14,9 @@ use clap::{Parser, Subcommand};
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// Play schedules with bytes, expiries and counters, wrong clocks and long stretches of time.
+    #[arg(long, global = true)]
+    extended: bool,
 }
 
 #[derive(Subcommand)]
@@ -47,16 +50,18 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match Arguments::parse().command {
+    let Arguments { command, extended } = Arguments::parse();
+    let generate = if extended { generate_extended } else { generate };
+    match command {
         Command::Run { schedules, first, threads, few, no_shrink } => {
-            let totals = play_all(first, schedules, threads);
+            let totals = play_all(generate, first, schedules, threads);
             if let Some(seed) = totals.failing {
-                explain(seed, !no_shrink);
+                explain(generate(seed), !no_shrink);
                 return ExitCode::FAILURE;
             }
-            succeed(&totals, schedules, few)
+            succeed(&totals, schedules, few, extended)
         }
-        Command::Show { seed, only } => show(seed, only.as_deref()),
+        Command::Show { seed, only } => show(generate(seed), only.as_deref()),
     }
 }
 
@@ -74,13 +79,13 @@ struct Totals {
 }
 
 /// Plays seeds on several threads until one fails.
-fn play_all(first: u64, schedules: u64, threads: usize) -> Totals {
+fn play_all(generate: fn(u64) -> Schedule, first: u64, schedules: u64, threads: usize) -> Totals {
     let began = std::time::Instant::now();
     let next = AtomicU64::new(first);
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
-            scope.spawn(|| play_some(&next, first + schedules, &totals));
+            scope.spawn(|| play_some(generate, &next, first + schedules, &totals));
         }
     });
     let mut totals = totals.into_inner().expect("no thread panicked");
@@ -88,7 +93,7 @@ fn play_all(first: u64, schedules: u64, threads: usize) -> Totals {
     totals
 }
 
-fn play_some(next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
+fn play_some(generate: fn(u64) -> Schedule, next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
     let mut own = Totals::default();
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -125,9 +130,9 @@ fn play_some(next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
 }
 
 /// Prints the totals. The run fails if a kind of fault never occurred.
-fn succeed(totals: &Totals, schedules: u64, few: bool) -> ExitCode {
-    print_totals(totals, schedules);
-    let missing = totals.coverage.missing();
+fn succeed(totals: &Totals, schedules: u64, few: bool, extended: bool) -> ExitCode {
+    print_totals(totals, schedules, extended);
+    let missing = totals.coverage.missing(extended);
     if !missing.is_empty() && !few {
         println!("these never occurred: {}", missing.join(", "));
         return ExitCode::FAILURE;
@@ -135,7 +140,7 @@ fn succeed(totals: &Totals, schedules: u64, few: bool) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn print_totals(totals: &Totals, schedules: u64) {
+fn print_totals(totals: &Totals, schedules: u64, extended: bool) {
     let seconds = totals.seconds;
     let hours = totals.simulated_micros as f64 / 3.6e9;
     println!("{schedules} schedules, {hours:.1} simulated cluster-hours, in {seconds:.1} s: no violation");
@@ -151,14 +156,14 @@ fn print_totals(totals: &Totals, schedules: u64) {
         println!("  {count:>12}  {property}");
     }
     println!("occurred:");
-    for (what, count) in totals.coverage.iter() {
+    for (what, count) in totals.coverage.iter(extended) {
         println!("  {count:>12}  {what}");
     }
 }
 
 /// Prints what a failing seed violates, and the command that shows it with as few steps as possible.
-fn explain(seed: u64, shrinks: bool) {
-    let schedule = generate(seed);
+fn explain(schedule: Schedule, shrinks: bool) {
+    let seed = schedule.seed;
     let found = violations(&schedule);
     let Some(first) = found.first() else {
         println!("seed {seed} failed once and not again: the simulation is not deterministic");
@@ -174,11 +179,12 @@ fn explain(seed: u64, shrinks: bool) {
     let places = shrink::shrink(&schedule, fails);
     let list: Vec<String> = places.iter().map(usize::to_string).collect();
     println!("{} of its {} steps are enough. To see it happen:", places.len(), schedule.steps.len());
-    println!("  cargo run --release -p causeway-simulation -- show {seed} --only {}", list.join(","));
+    let flag = if schedule.settings.is_extended { " --extended" } else { "" };
+    println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
 }
 
-fn show(seed: u64, places: Option<&[usize]>) -> ExitCode {
-    let schedule = generate(seed);
+fn show(schedule: Schedule, places: Option<&[usize]>) -> ExitCode {
+    let seed = schedule.seed;
     let schedule = places.map_or_else(|| schedule.clone(), |places| shrink::only(&schedule, places));
     let record = world::play(&schedule, true);
     println!("seed {seed}: {:?}", schedule.settings);

@@ -23,6 +23,8 @@ pub struct Packet {
     pub link: LinkId,
     /// Identifies the attempt, so that the sender ignores an answer after it gave up. 0: nobody waits for the answer.
     pub number: u64,
+    /// The true time at which the attempt began.
+    pub sent_ms: u64,
     /// The last op of each origin in the message.
     pub carried: Vec<Dot>,
     pub kind: Kind,

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use causeway_checker::history::{Event, NodeEvent, Volume, What};
+use causeway_checker::values::journal::Observation;
 use causeway_protocol::causality::{Dot, Origin};
 use causeway_protocol::replica::OpRange;
 
@@ -13,6 +14,8 @@ use crate::coverage::Coverage;
 pub struct Record {
     /// The history for the checker.
     pub history: Vec<Event>,
+    /// The journal for the checker; empty unless the schedule is extended.
+    pub journal: Vec<Observation>,
     /// The readable trace; empty unless requested.
     pub trace: String,
     /// Which faults and rare situations occurred.

@@ -1,8 +1,11 @@
 //! Schedules: all client steps and faults with their times, generated from a seed before the simulation starts. So
 //! steps can be removed from a schedule, and the others keep their meaning.
 
+mod extended;
 mod state_transfer;
 
+use causeway_protocol::replica::Change;
+pub use extended::generate_extended;
 use fastrand::Rng;
 pub use state_transfer::{TransferFault, TransferPoint};
 
@@ -49,6 +52,8 @@ pub struct Settings {
     pub chunk_keys: usize,
     /// How many idle peers a node sends a digest to in one interval. If it has more, they take turns.
     pub digests_per_interval: usize,
+    /// Whether clients use bytes, expiries and counters.
+    pub is_extended: bool,
 }
 
 /// One step of a schedule.
@@ -105,6 +110,27 @@ pub enum ClientCall {
         /// With a context: replace all siblings that the node holds, not only those that the client has seen.
         held: bool,
     },
+    /// The write of an extended schedule: changes keys atomically.
+    Change { changes: Vec<(usize, Change)>, held: bool },
+}
+
+impl ClientCall {
+    pub fn is_write(&self) -> bool {
+        !matches!(self, Self::Read { .. })
+    }
+
+    /// Returns what the call does to each key. A plain write writes `value`.
+    pub fn changes(&self, value: u64) -> Vec<(usize, Change)> {
+        match self {
+            Self::Read { .. } => Vec::new(),
+            Self::Write { keys, deletes, .. } => {
+                let set = Change::from(Some(value.to_string().into()));
+                let written = keys.iter().map(|key| (*key, set.clone()));
+                written.chain(deletes.iter().map(|key| (*key, Change::Delete))).collect()
+            }
+            Self::Change { changes, .. } => changes.clone(),
+        }
+    }
 }
 
 /// A fault, or its end. Numbers are machines, unless stated otherwise.
@@ -130,6 +156,8 @@ pub enum Fault {
     /// Sets the wall clock off by this many milliseconds.
     Clock(usize, i64),
     Freeze(usize),
+    /// This many milliseconds pass at once, on all machines.
+    Skip(u64),
     /// Commits fail before anything is written.
     WriteError(usize),
     /// Commits are written, but `fdatasync` fails.
@@ -187,6 +215,7 @@ fn settings(rng: &mut Rng) -> Settings {
         log_runs: None,
         chunk_keys: 1,
         digests_per_interval: 8,
+        is_extended: false,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests of the simulation itself: the same seed gives the same run, and shrinking keeps the steps that matter.
 
-use crate::schedule::generate;
+use crate::schedule::{generate, generate_extended};
 use crate::shrink::{only, shrink};
 use crate::{violations, world};
 
@@ -11,6 +11,15 @@ fn the_same_seed_gives_the_same_trace_to_the_byte() {
         assert_eq!(first.trace, second.trace, "seed {seed}");
         assert_eq!(first.history, second.history, "seed {seed}");
         assert!(first.trace.lines().count() > 200, "{}", first.trace);
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_journal() {
+    for seed in 0..20 {
+        let [first, second] = [true, false].map(|traced| world::play(&generate_extended(seed), traced).journal);
+        assert_eq!(first, second, "seed {seed}");
+        assert!(first.len() > 100, "seed {seed}");
     }
 }
 

@@ -9,8 +9,8 @@ use causeway_protocol::causality::{Ancestry, Dot, Origin, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
-    Append, Checkpoint, IncomingState, InstalledState, Key, KeyStates, OpRange, PeerState, Recovered, Siblings,
-    Unreadable,
+    Append, Checkpoint, IncomingState, InstalledState, Key, KeyStates, KeyUpdate, OpRange, PeerState, Recovered,
+    Siblings, Unreadable,
 };
 
 use crate::Micros;
@@ -57,6 +57,10 @@ impl Commit {
         Self { through: checkpoint.position, appends, checkpoint }
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.appends.iter().flat_map(|append| &append.op.entries).map(|entry| &entry.key)
+    }
+
     /// Its first record, as it is encoded on disk.
     pub fn record(&self) -> Vec<u8> {
         let first = self.appends.first().map(|append| format::op::encode(&append.op));
@@ -72,7 +76,7 @@ impl Volume {
             if !op.parents.is_empty() {
                 self.parents.insert(op.dot.origin, format::ancestry::encode(&op.parents));
             }
-            for (key, siblings) in states {
+            for KeyUpdate { key, siblings, .. } in states {
                 if siblings.is_empty() {
                     self.keys.remove(key);
                 } else {
@@ -109,7 +113,7 @@ impl Volume {
         self.checkpoint().vector
     }
 
-    fn checkpoint(&self) -> Checkpoint {
+    pub fn checkpoint(&self) -> Checkpoint {
         let bytes = self.checkpoint.as_ref();
         bytes.map_or_else(Checkpoint::default, |bytes| format::checkpoint::decode(bytes).expect("as it was encoded"))
     }
@@ -122,9 +126,9 @@ impl Volume {
         ancestry
     }
 
-    /// Keys that have a value.
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.keys.keys()
+    /// Keys that have a value, with their siblings.
+    pub fn states(&self) -> impl Iterator<Item = (&Key, Siblings)> {
+        self.keys.iter().map(|(key, bytes)| (key, format::siblings::decode(bytes).expect("as it was encoded")))
     }
 
     /// Encoded ops of these ranges in log order, at most `limit`. Trimmed ops are left out, but there must be no gap

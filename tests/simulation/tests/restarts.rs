@@ -78,7 +78,7 @@ impl Cluster {
     fn restart_and_write(&mut self, id: usize, value: u64) {
         let recovered = self.nodes[id].recovered.clone();
         self.nodes[id].replica = boot(id, value, recovered);
-        let entries = vec![(Key::from(format!("k{id}").as_str()), Some(value.to_string().as_str().into()))];
+        let entries = vec![(Key::from(format!("k{id}").as_str()), Some(value.to_string().into()).into())];
         let request = self.request();
         let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
         self.feed(id, Input::Write { request, write });
@@ -151,7 +151,7 @@ impl Cluster {
         node.recovered.checkpoint = node.replica.checkpoint();
         for Append { position, op, states } in std::mem::take(&mut node.staged) {
             node.recovered.ancestry.insert(op.dot.origin, &op.parents);
-            node.keys.0.extend(states);
+            node.keys.0.extend(states.into_iter().map(|state| (state.key, state.siblings)));
             node.log.insert(op.dot, (position, op));
         }
         let through = node.recovered.checkpoint.position;
@@ -175,8 +175,10 @@ impl Cluster {
     /// The origins and values of every key.
     fn state(&self, id: usize) -> Vec<(Key, Vec<(Origin, String)>)> {
         let values = |siblings: &Siblings| {
-            let mut values: Vec<_> =
-                siblings.iter().map(|sibling| (sibling.dot.origin, sibling.value.to_string())).collect();
+            let mut values: Vec<_> = siblings
+                .iter()
+                .map(|sibling| (sibling.dot.origin, sibling.value.text().unwrap().into_owned()))
+                .collect();
             values.sort();
             values
         };

@@ -47,7 +47,9 @@ impl World {
             }
             Fault::Quick(machine) => self.machines[machine].slow = false,
             Fault::Clock(machine, skew_ms) => self.set_clock(machine, skew_ms),
+            Fault::Skip(ms) => self.skip(ms),
             Fault::Freeze(machine) => {
+                self.wrong_clocks.insert(self.machines[machine].node);
                 self.record.coverage.count("clock frozen");
                 self.machines[machine].frozen = Some(self.machines[machine].now(self.now).wall);
             }
@@ -148,7 +150,10 @@ impl World {
         }
     }
 
-    fn set_clock(&mut self, machine: usize, skew_ms: i64) {
+    pub(super) fn set_clock(&mut self, machine: usize, skew_ms: i64) {
+        if skew_ms != 0 {
+            self.wrong_clocks.insert(self.machines[machine].node);
+        }
         match skew_ms {
             0 => {}
             1.. => self.record.coverage.count("clock ahead"),
@@ -191,6 +196,7 @@ impl World {
         let duplicate = self.machines.len();
         let mut copy = Machine::new(duplicate, self.machines[machine].node, self.seed);
         copy.volume = self.machines[machine].volume.clone();
+        copy.skipped_ms = self.machines[machine].skipped_ms;
         self.machines.push(copy);
         self.start(duplicate, VolumeOf::Copy { taken: self.now });
     }
@@ -210,7 +216,7 @@ impl World {
         let Some((kind, bytes)) = self.network.old_push(machine) else { return };
         self.record.coverage.count(if kind == Kind::Push { "old push again" } else { "old chunk again" });
         let (sender, link) = ((machine, 0), causeway_protocol::replica::LinkId(0));
-        let packet = Packet { sender, link, number: 0, carried: Vec::new(), kind, bytes };
+        let packet = Packet { sender, link, number: 0, sent_ms: 0, carried: Vec::new(), kind, bytes };
         self.after(0, WorldEvent::Push(machine, packet));
     }
 }

@@ -1,7 +1,6 @@
 //! The end of a simulation: heals all faults, waits until the cluster rests, and records what each node holds.
 
 use causeway_checker::history::{Bound, Event, Final};
-use causeway_protocol::replica::KeyStates;
 
 use super::{World, WorldEvent, requests};
 use crate::Micros;
@@ -11,6 +10,8 @@ use crate::session::{dot, origin};
 const POLL: Micros = 100_000;
 /// How long after the end the cluster may take to come to rest.
 const REST: Micros = 60_000_000;
+/// Ten years: longer than every time to live of a schedule, with its grace period and the errors of clocks.
+const LAST_SKIP_MS: u64 = 3_653 * 86_400_000;
 
 impl World {
     pub(super) fn heal_everything(&mut self) {
@@ -26,8 +27,10 @@ impl World {
                 self.kill(machine, "crash");
             }
             self.start_if_down(machine);
-            (self.machines[machine].slow, self.machines[machine].skew_ms) = (false, 0);
-            self.machines[machine].frozen = None;
+            self.machines[machine].slow = false;
+            if self.machines[machine].skew_ms != 0 || self.machines[machine].frozen.is_some() {
+                self.set_clock(machine, 0);
+            }
         }
         let until = self.now + REST;
         self.rest_by = until;
@@ -35,7 +38,15 @@ impl World {
     }
 
     pub(super) fn poll(&mut self) {
-        if self.now < self.rest_by && !self.rests() {
+        let awaits_removals = self.settings.is_extended && !self.needs_last_skip;
+        let rests = self.rests() && (!awaits_removals || self.is_expiry_settled());
+        if self.now < self.rest_by && !rests {
+            self.after(POLL, WorldEvent::Poll);
+            return;
+        }
+        if std::mem::take(&mut self.needs_last_skip) {
+            self.skip(LAST_SKIP_MS);
+            self.rest_by = self.now + REST;
             self.after(POLL, WorldEvent::Poll);
             return;
         }
@@ -45,7 +56,11 @@ impl World {
             self.note_bounds(machine);
         }
         for node in 0..self.settings.nodes {
-            self.note_final(node);
+            if self.settings.is_extended {
+                self.journal_settled(node);
+            } else {
+                self.note_final(node);
+            }
         }
     }
 
@@ -85,10 +100,7 @@ impl World {
     fn note_final(&mut self, node: usize) {
         let volume = &self.machines[node].volume;
         let recovered = volume.recover();
-        let keys = volume.keys().map(|key| {
-            let siblings = volume.siblings(key).expect("nothing damages simulated records");
-            (key.clone(), requests::state(&siblings, 2).shown)
-        });
+        let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(&siblings, 2).shown));
         let ancestry =
             recovered.ancestry.iter().map(|(of, parents)| (origin(of), parents.iter().copied().map(dot).collect()));
         self.record.history.push(Event::Final(Final {

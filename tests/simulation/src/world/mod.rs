@@ -1,8 +1,11 @@
 //! Carries out a schedule, one event after the other.
 
 mod duplicate_ids;
+mod expiry;
 mod faults;
 mod finish;
+mod journal;
+mod rare_paths;
 mod replication;
 mod requests;
 pub mod state_transfer;
@@ -10,14 +13,14 @@ mod triggers;
 mod trimming;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use causeway_checker::history::Volume as VolumeOf;
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
-use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
+use causeway_protocol::replica::{Effect, Input, InstalledState, Key, PushAnswer, TICK_MS};
 
 use crate::Micros;
 use crate::machine::{DiskFault, Machine};
@@ -49,6 +52,10 @@ pub enum WorldEvent {
     Switched(usize, u64),
     /// The process learns whether that succeeded.
     Installed(usize, u64, Result<Box<InstalledState>, ()>),
+    /// The node looks for values that are due for removal.
+    FindExpired(usize, u64),
+    /// The keys that it found reach the replica.
+    RemoveExpired(usize, u64, Vec<Key>),
     /// A fault begins or ends that is not a step of the schedule.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
@@ -74,16 +81,16 @@ pub enum WorldEvent {
 pub struct World {
     now: Micros,
     settings: Settings,
-    queue: BinaryHeap<Reverse<(Micros, u64)>>,
-    coming: BTreeMap<u64, WorldEvent>,
-    next_event: u64,
+    /// When each coming event is due, and its index in `events`.
+    queue: BinaryHeap<Reverse<(Micros, usize)>>,
+    events: Vec<Option<Box<WorldEvent>>>,
     machines: Vec<Machine>,
     network: Network,
     sessions: Vec<Session>,
     requests: Vec<Request>,
     next_try: u64,
     next_value: u64,
-    keys: Vec<causeway_protocol::replica::Key>,
+    keys: Vec<Key>,
     clients: fastrand::Rng,
     triggers: Vec<triggers::Trigger>,
     record: Record,
@@ -92,6 +99,10 @@ pub struct World {
     rest_by: Micros,
     /// For ids that two processes had at the same time: when one of them last ended.
     duplicate_until: BTreeMap<NodeId, Micros>,
+    /// The nodes whose wall clock was ever wrong.
+    wrong_clocks: BTreeSet<NodeId>,
+    /// Whether the skip at the end of an extended schedule is still to come.
+    needs_last_skip: bool,
     seed: u64,
 }
 
@@ -118,7 +129,7 @@ impl World {
         self.at(schedule.end, WorldEvent::End);
         while !self.is_over {
             let Some(Reverse((at, number))) = self.queue.pop() else { break };
-            let event = self.coming.remove(&number).expect("what is queued is there");
+            let event = *self.events[number].take().expect("what is queued is there");
             self.now = at;
             self.record.events += 1;
             match event {
@@ -138,8 +149,7 @@ impl World {
             now: 0,
             settings: settings.clone(),
             queue: BinaryHeap::new(),
-            coming: BTreeMap::new(),
-            next_event: 0,
+            events: Vec::new(),
             machines: (0..settings.nodes).map(machine).collect(),
             network: Network::new(*seed, settings),
             sessions: (0..settings.sessions).map(Session::new).collect(),
@@ -154,15 +164,16 @@ impl World {
             healed: false,
             rest_by: 0,
             duplicate_until: BTreeMap::new(),
+            wrong_clocks: BTreeSet::new(),
+            needs_last_skip: settings.is_extended,
             seed: *seed,
         }
     }
 
     fn at(&mut self, at: Micros, event: WorldEvent) {
-        self.next_event += 1;
         // An event that was due while its machine was paused is due now.
-        self.queue.push(Reverse((at.max(self.now), self.next_event)));
-        self.coming.insert(self.next_event, event);
+        self.queue.push(Reverse((at.max(self.now), self.events.len())));
+        self.events.push(Some(Box::new(event)));
     }
 
     fn after(&mut self, wait: Micros, event: WorldEvent) {
@@ -196,6 +207,11 @@ impl World {
             WorldEvent::Installed(machine, boot, outcome) if self.runs(machine, boot) => {
                 self.installed(machine, outcome)
             }
+            WorldEvent::FindExpired(machine, boot) if self.runs(machine, boot) => self.find_expired(machine, boot),
+            WorldEvent::RemoveExpired(machine, boot, keys) if self.runs(machine, boot) => {
+                self.remove_expired(machine, boot, keys);
+            }
+            WorldEvent::FindExpired(..) | WorldEvent::RemoveExpired(..) => {}
             WorldEvent::Tick(..) | WorldEvent::Synced(..) | WorldEvent::Committed(..) | WorldEvent::Trimmed(..) => {}
             WorldEvent::ChunkWritten(..) | WorldEvent::Switched(..) | WorldEvent::Installed(..) => {}
             WorldEvent::Fault(fault) => self.fault(&fault),
@@ -222,6 +238,8 @@ impl World {
             | WorldEvent::ChunkWritten(machine, ..)
             | WorldEvent::Switched(machine, ..)
             | WorldEvent::Installed(machine, ..)
+            | WorldEvent::FindExpired(machine, _)
+            | WorldEvent::RemoveExpired(machine, ..)
             | WorldEvent::Push(machine, _) => Some(*machine),
             WorldEvent::Pushed(packet, _) | WorldEvent::GiveUp(packet) => Some(packet.sender.0),
             WorldEvent::Asked(request) | WorldEvent::ContextDeadline(request) => {
@@ -242,6 +260,10 @@ impl World {
         self.record.say(now, || format!("node{machine} starts on {}", short_dots(vector.entries())));
         let boot = self.machines[machine].process.as_ref().expect("it was just started").boot;
         self.after(machine as Micros * 1_000, WorldEvent::Tick(machine, boot));
+        self.journal_volume(machine);
+        if settings.is_extended {
+            self.after(expiry::REMOVAL_INTERVAL, WorldEvent::FindExpired(machine, boot));
+        }
     }
 
     fn tick(&mut self, machine: usize, boot: u64) {
@@ -254,7 +276,16 @@ impl World {
         let now = self.machines[machine].now(self.now);
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let Some(process) = process.as_mut() else { return };
+        let journaled = match &input {
+            Input::Write { write, .. } if self.settings.is_extended => {
+                Some((write.clone(), process.replica.checkpoint().vector))
+            }
+            _ => None,
+        };
         let effects = process.replica.handle(now, input, volume);
+        if let Some((write, before)) = journaled {
+            self.journal_write(machine, &write, &before, &effects);
+        }
         for effect in effects {
             self.carry_out(machine, effect);
         }
@@ -264,6 +295,9 @@ impl World {
     fn carry_out(&mut self, machine: usize, effect: Effect) {
         match effect {
             Effect::Append(append) => {
+                if self.settings.is_extended {
+                    self.count_append(machine, &append);
+                }
                 let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
                 match append.op.parents.len() {
                     0 => {}
@@ -327,6 +361,9 @@ impl World {
         let outcome = match disk_fault {
             None => {
                 volume.apply(&commit, now);
+                if self.settings.is_extended {
+                    self.journal_commit(machine, &commit);
+                }
                 Ok(commit.through)
             }
             Some(fault) => {

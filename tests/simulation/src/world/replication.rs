@@ -49,12 +49,12 @@ impl World {
     /// Sends a message to the machine at a link's address.
     pub(super) fn post(&mut self, machine: usize, link: LinkId, kind: Kind, carried: Vec<Dot>, bytes: Arc<[u8]>) {
         self.next_try += 1;
-        let number = self.next_try;
+        let (number, sent_ms) = (self.next_try, self.machines[machine].true_ms(self.now));
         let to = self.address(machine, link);
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
         process.tries[link.0] = Some(number);
         let is_digest = kind == Kind::Push && carried.is_empty();
-        let packet = Packet { sender: (machine, process.boot), link, number, carried, kind, bytes };
+        let packet = Packet { sender: (machine, process.boot), link, number, sent_ms, carried, kind, bytes };
         self.after(GIVE_UP, WorldEvent::GiveUp(packet.clone()));
         if !is_digest {
             self.network.remember(to, packet.kind.clone(), packet.bytes.clone());
@@ -183,6 +183,11 @@ impl World {
             Input::SendFailed { rejection: Some(why), .. } => format!("node{} is refused: {why}", packet.sender.0),
             _ => format!("node{} finds nobody there", packet.sender.0),
         });
+        if let Input::Answered { answer, .. } = &input
+            && self.settings.is_extended
+        {
+            self.note_clock_heard(packet, answer.receiver.node);
+        }
         self.feed(packet.sender.0, input);
     }
 

@@ -4,7 +4,8 @@ use causeway_checker::history::{self, Call, Detail, Event, Outcome, Refusal, Res
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::format::token;
 use causeway_protocol::replica::{
-    AcceptedWrite, IdempotentRequest, Input, Key, KeyStates, Replaces, RequestId, Siblings, Write, WriteError,
+    AcceptedWrite, Change, IdempotentRequest, Input, Key, KeyStates, Replaces, RequestId, Sibling, Siblings, Write,
+    WriteError,
 };
 
 use super::{World, WorldEvent};
@@ -41,7 +42,7 @@ impl World {
         step.machine %= self.machines.len();
         let context = context_of(&self.sessions, session, step.context);
         self.count_request(&step, context.is_some());
-        let is_write = matches!(step.call, ClientCall::Write { .. });
+        let is_write = step.call.is_write();
         self.next_value += u64::from(is_write);
         self.send_request(Request {
             session,
@@ -104,7 +105,7 @@ impl World {
 
     fn is_named(&self, index: usize) -> bool {
         let Request { session, step, .. } = &self.requests[index];
-        self.sessions[*session].names_writes && matches!(step.call, ClientCall::Write { .. })
+        self.sessions[*session].names_writes && step.call.is_write()
     }
 
     /// Whether the machine may have forgotten the idempotency key since the write was first sent.
@@ -120,18 +121,15 @@ impl World {
             ContextFrom::Session(_) if has_context => coverage.count("context of another session"),
             _ => {}
         }
-        if let ClientCall::Write { keys, deletes, held } = &step.call {
+        if let ClientCall::Write { held, .. } | ClientCall::Change { held, .. } = &step.call {
             coverage.count(match (has_context, held) {
                 (false, _) => "write without context",
                 (true, false) => "write of what was seen",
                 (true, true) => "write of what is held, with a context",
             });
-            if keys.len() + deletes.len() > 1 {
-                coverage.count("write of several keys");
-            }
-            if !deletes.is_empty() {
-                coverage.count("delete");
-            }
+            let changes = step.call.changes(self.next_value);
+            coverage.count_if(changes.len() > 1, "write of several keys");
+            coverage.count_if(changes.iter().any(|(_, change)| *change == Change::Delete), "delete");
         }
     }
 
@@ -212,21 +210,22 @@ impl World {
                 if states.iter().any(|state| state.siblings > 1) {
                     self.record.coverage.count("siblings shown");
                 }
+                if self.settings.is_extended {
+                    self.journal_read(machine, &keys.clone());
+                }
                 let outcome = Outcome::Read { states, context: context.decoded.clone() };
                 self.reply(index, outcome, Some(context));
             }
-            ClientCall::Write { keys, deletes, held } => {
-                let text: causeway_protocol::replica::Value = value.to_string().into();
-                let written = keys.iter().map(|key| (self.keys[*key].clone(), Some(text.clone())));
-                let deleted = deletes.iter().map(|key| (self.keys[*key].clone(), None));
-                let entries: Vec<(Key, Option<_>)> = written.chain(deleted).collect();
+            ClientCall::Write { held, .. } | ClientCall::Change { held, .. } => {
+                let changes = step.call.changes(*value).into_iter();
+                let entries = changes.map(|(key, change)| (self.keys[key].clone(), change)).collect();
                 let seen = context.clone().unwrap_or_default();
                 let replaces = match context {
                     Some(context) if !held => Replaces::Seen(context),
                     _ => Replaces::Held,
                 };
                 let is_named = self.sessions[*session].names_writes;
-                let once = is_named.then_some(IdempotentRequest { key: text, context: seen });
+                let once = is_named.then(|| IdempotentRequest { key: value.to_string().into(), context: seen });
                 let write = Write { entries, replaces, trace: None, once };
                 let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
                 let request = process.name_request();
@@ -240,7 +239,7 @@ impl World {
     fn holds_back(&mut self, index: usize) -> bool {
         let ClientStep { machine, call, .. } = &self.requests[index].step;
         let process = self.machines[*machine].process.as_mut().expect("the caller checked that it runs");
-        let waits = process.installation.is_some() && matches!(call, ClientCall::Write { .. });
+        let waits = process.installation.is_some() && call.is_write();
         if waits {
             process.held_back.push_back(WorldEvent::Asked(index));
         }
@@ -252,6 +251,9 @@ impl World {
         let Some(index) = process.writes.remove(&request) else { return };
         match outcome {
             Ok(written) => {
+                if self.settings.is_extended {
+                    self.journal_answer(machine, &written);
+                }
                 let context = ClientContext::new(&written.context);
                 let (dot, decoded) = (dot(written.dot), context.decoded.clone());
                 let outcome = if written.replayed {
@@ -308,7 +310,7 @@ impl World {
         if is_done {
             return;
         }
-        let sends_again = step.retries && matches!(step.call, ClientCall::Write { .. });
+        let sends_again = step.retries && step.call.is_write();
         if sends_again && self.sends_again(index, 0) {
             return;
         }
@@ -333,18 +335,20 @@ impl World {
         };
         let session = request.session;
         let call = call(&request.step.call, request.value, request.context.is_some(), &self.keys);
-        self.record.say(self.now, || {
-            format!("client {session} at node{}: {}: {}", request.step.machine, describe(&call), came_of(&outcome))
-        });
-        self.record.history.push(Event::Request(history::Request {
-            session: session as u32,
-            node: request.step.machine as u32,
-            start: request.start,
-            end: self.now,
-            context: request.context.as_ref().map(|held| held.decoded.clone()),
-            call,
-            outcome,
-        }));
+        if let Some(call) = call.filter(|_| !self.settings.is_extended) {
+            self.record.say(self.now, || {
+                format!("client {session} at node{}: {}: {}", request.step.machine, describe(&call), came_of(&outcome))
+            });
+            self.record.history.push(Event::Request(history::Request {
+                session: session as u32,
+                node: request.step.machine as u32,
+                start: request.start,
+                end: self.now,
+                context: request.context.as_ref().map(|held| held.decoded.clone()),
+                call,
+                outcome,
+            }));
+        }
         self.sessions[session].request = None;
         self.next_request(session);
     }
@@ -359,21 +363,14 @@ impl World {
 
 /// The siblings of a key that a read shows.
 pub(super) fn state(siblings: &Siblings, resolve: u8) -> State {
+    let number = |sibling: &Sibling| sibling.value.text()?.parse().ok();
     let shown = match resolve {
-        0 => siblings
-            .latest()
-            .map(|latest| Shown { value: latest.value.parse().ok(), detail: None })
-            .into_iter()
-            .collect(),
-        1 => siblings
-            .newest()
-            .map(|newest| Shown { value: newest.value.parse().ok(), detail: None })
-            .into_iter()
-            .collect(),
+        0 => siblings.latest().map(|latest| Shown { value: number(latest), detail: None }).into_iter().collect(),
+        1 => siblings.newest().map(|newest| Shown { value: number(newest), detail: None }).into_iter().collect(),
         _ => siblings
             .iter()
             .map(|sibling| Shown {
-                value: sibling.value.parse().ok(),
+                value: number(sibling),
                 detail: Some(Detail { dot: dot(sibling.dot), written_at: sibling.hlc.0, arrival: sibling.arrival }),
             })
             .collect(),
@@ -381,9 +378,11 @@ pub(super) fn state(siblings: &Siblings, resolve: u8) -> State {
     State { siblings: siblings.len(), shown }
 }
 
-fn call(call: &ClientCall, value: u64, has_context: bool, keys: &[Key]) -> Call {
+/// Converts a call for the history; `None` if only a journal can describe it.
+fn call(call: &ClientCall, value: u64, has_context: bool, keys: &[Key]) -> Option<Call> {
     let named = |indices: &[usize]| indices.iter().map(|key| keys[*key].clone()).collect();
-    match call {
+    Some(match call {
+        ClientCall::Change { .. } => return None,
         ClientCall::Read { keys, resolve } => Call::Read {
             keys: named(keys),
             resolve: [Resolve::Arrival, Resolve::Newest, Resolve::All][usize::from(*resolve)],
@@ -394,7 +393,7 @@ fn call(call: &ClientCall, value: u64, has_context: bool, keys: &[Key]) -> Call 
             deletes: named(deletes),
             replaces: if has_context && !held { history::Replaces::Seen } else { history::Replaces::Held },
         },
-    }
+    })
 }
 
 fn describe(call: &Call) -> String {

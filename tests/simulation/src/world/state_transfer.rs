@@ -85,7 +85,7 @@ impl World {
             transfer: rng.u64(..),
             snapshot: volume.clone(),
             head: volume.head(),
-            position: volume.recover().checkpoint.position,
+            position: volume.checkpoint().position,
             peer,
             after: None,
             used: now,
@@ -169,6 +169,9 @@ impl World {
         incoming.builder.put(chunk.keys.clone(), through.as_deref().filter(|_| !chunk.is_last));
         incoming.through.clone_from(&through);
         self.count_both_ways(machine);
+        if self.settings.is_extended {
+            chunk.keys.iter().for_each(|(key, theirs)| self.count_merge(machine, key, theirs));
+        }
         self.fire_trigger(TransferPoint::Merged, packet.sender.0, machine);
         if !chunk.is_last {
             self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::UpTo(through) });
@@ -252,7 +255,7 @@ impl World {
             self.record.coverage.count("installation failed");
             Err(())
         } else {
-            if volume.recover().checkpoint.position > incoming.began_at {
+            if volume.checkpoint().position > incoming.began_at {
                 self.record.coverage.count("installed with ops that came meanwhile");
             }
             if let Some(what) = replaced.take() {
@@ -271,6 +274,7 @@ impl World {
                 self.record.coverage.count("state into one of two owners");
             }
         }
+        self.journal_volume(machine);
         self.after(20, WorldEvent::Installed(machine, boot, outcome));
         self.fire_trigger(TransferPoint::Installed, sender, machine);
     }

@@ -1,5 +1,5 @@
-//! A bounded model of delivery, siblings, tokens and incarnations. The tests visit every state that its steps can reach
-//! within the bounds.
+//! A bounded model of delivery, siblings, tokens, incarnations, renewals and counters. The tests visit every state
+//! that its steps can reach within the bounds.
 //!
 //! The network is as bad as possible: a node may receive any op that another node shows as soon as it has the op's
 //! dependencies, or never.
@@ -9,7 +9,7 @@
 //! gives the same states.
 //!
 //! The model does not contain state transfer, the delivery buffer and its limits, contexts of more than eight dots, and
-//! merged tokens of two clients.
+//! merged tokens of two clients. No time passes in it, so nothing expires.
 
 #![allow(clippy::unwrap_used)]
 
@@ -34,6 +34,19 @@ pub(crate) enum Variant {
     IncarnationSurvivesCrash,
     /// An op is delivered before its dependencies.
     DependenciesAreIgnored,
+    /// A touch writes the value again.
+    RenewalWritesAgain,
+    /// An add takes over the parts of its node's earlier incarnations.
+    SumIsTakenOver,
+}
+
+/// What a write does to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub(crate) enum Change {
+    Set,
+    Delete,
+    Touch,
+    Add,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,8 +60,8 @@ pub(crate) struct Rules {
 pub(crate) struct Bounds {
     /// The node id of each process.
     pub(crate) nodes: Vec<u32>,
-    /// The possible writes: keys, each with whether it gets a value or is deleted.
-    pub(crate) shapes: Vec<Vec<(usize, bool)>>,
+    /// The possible writes: keys, each with its change.
+    pub(crate) shapes: Vec<Vec<(usize, Change)>>,
     pub(crate) clients: usize,
     /// Whether to visit only one of the states that differ only in the names of nodes. Must be false if nodes share an
     /// id.

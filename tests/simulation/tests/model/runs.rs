@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::state::{EventBudget, Names};
-use crate::truth::{COVERED, DOTS, REPLACED, SIBLINGS};
-use crate::{Bounds, Rules, Variant};
+use crate::truth::{COUNTED, COVERED, DELETED, DOTS, REPLACED, SIBLINGS};
+use crate::{Bounds, Change, Rules, Variant};
 
 /// Nodes with different ids.
 const TWO: &[u32] = &[0, 1];
@@ -23,12 +23,21 @@ const DELETES: usize = 2;
 const BOTH_KEYS: usize = 3;
 
 fn bounds(nodes: &[u32], shapes: usize, [writes, crashes, restores]: [usize; 3]) -> Bounds {
-    let all = vec![vec![(0, true)], vec![(0, false)], vec![(0, true), (1, true)]];
+    let all = vec![vec![(0, Change::Set)], vec![(0, Change::Delete)], vec![(0, Change::Set), (1, Change::Set)]];
     let shapes = all.into_iter().take(shapes).collect();
     let rules = Rules { names: Names::Ascending, variant: Variant::Right };
     let is_reduced = nodes != TWO_OWNERS;
     let left = EventBudget { writes, crashes, restores };
     Bounds { nodes: nodes.to_vec(), shapes, clients: 1, is_reduced, left, rules }
+}
+
+const SESSION: &[Change] = &[Change::Set, Change::Touch, Change::Delete];
+const COUNTER: &[Change] = &[Change::Add, Change::Delete];
+
+/// Bounds in which writes without a context make these changes to one key.
+fn one_key(nodes: &[u32], changes: &[Change], events: [usize; 3]) -> Bounds {
+    let shapes = changes.iter().map(|change| vec![(0, *change)]).collect();
+    Bounds { shapes, clients: 0, ..bounds(nodes, 0, events) }
 }
 
 fn descending(mut bounds: Bounds) -> Bounds {
@@ -76,6 +85,22 @@ fn three_nodes_by_their_names() {
 #[test]
 fn three_nodes_write_more() {
     explore(bounds(THREE, VALUES, [4, 0, 0]));
+}
+
+#[test]
+fn three_nodes_write_touch_and_delete() {
+    explore(one_key(THREE, SESSION, [4, 0, 0]));
+}
+
+#[test]
+fn three_nodes_add_and_delete() {
+    explore(one_key(THREE, COUNTER, [4, 0, 0]));
+}
+
+#[test]
+fn counters_survive_crashes_restored_and_copied_volumes() {
+    explore(one_key(TWO, COUNTER, [3, 1, 1]));
+    explore(one_key(TWO_OWNERS, COUNTER, [3, 1, 0]));
 }
 
 #[test]
@@ -156,6 +181,16 @@ fn an_incarnation_that_survives_a_crash_uses_a_dot_twice() {
 #[test]
 fn a_restored_copy_that_goes_on_counting_uses_a_dot_twice() {
     must_break(DOTS, Variant::IncarnationSurvivesCrash, bounds(TWO, VALUES, [3, 0, 1]));
+}
+
+#[test]
+fn a_renewal_that_writes_again_undoes_a_delete() {
+    must_break(DELETED, Variant::RenewalWritesAgain, one_key(TWO, SESSION, [3, 0, 0]));
+}
+
+#[test]
+fn a_sum_that_is_taken_over_counts_twice_after_a_restore() {
+    must_break(COUNTED, Variant::SumIsTakenOver, one_key(TWO, COUNTER, [3, 0, 1]));
 }
 
 #[test]

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use causeway_protocol::causality::{Ancestry, CausalContext, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector};
-use causeway_protocol::replica::{Entry, Op, Siblings};
+use causeway_protocol::causality::{
+    Ancestry, CausalContext, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs,
+};
+use causeway_protocol::replica::{Entry, Expiry, Op, Sibling, Siblings, Ttl, Value};
 
-use crate::{Rules, Variant};
+use crate::{Change, Rules, Variant};
 
 /// A set of ops, as indices into [`State::ops`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,11 +53,14 @@ impl OpSet {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Accepted {
     pub(crate) op: Op,
+    /// The change of its first key.
+    pub(crate) change: Change,
     /// The process that accepted it.
     pub(crate) process: usize,
     /// All ops that its node's log had before it.
     pub(crate) before: OpSet,
-    /// All ops that its client had seen. For a write without a context: all that its node held.
+    /// All ops that its client had seen. For a write without a context: all that its node held. For an add: the ops
+    /// of its origin. For a touch: none.
     pub(crate) seen: OpSet,
 }
 
@@ -125,6 +130,28 @@ impl VolumeContents {
         let deps = op.deps.iter().copied().filter(|_| variant != Variant::DependenciesAreIgnored);
         let mut wanted = previous.into_iter().chain(op.parents.iter().copied()).chain(deps);
         wanted.find(|dot| !self.ancestry.covers(&self.vector, *dot))
+    }
+
+    /// The entry of a touch. Clocks stand still and each touch asks for a shorter life, so only its stamp lets it win.
+    fn touch(&self, key: usize, id: usize, variant: Variant) -> Entry {
+        let siblings = &self.keys[key];
+        let stamp = siblings.iter().map(|sibling| sibling.expiry.stamp.0).max().unwrap_or(0) + 1;
+        let expiry = Expiry::new(Hlc(stamp), WallMs(0), Ttl::Millis(100 - id as u64));
+        let (key, dots) = (KEYS[key].into(), siblings.dots().collect());
+        if variant == Variant::RenewalWritesAgain {
+            return Entry { expiry, ..Entry::new(key, siblings.latest().map(|old| old.value.clone()), dots) };
+        }
+        Entry { expiry, touches: dots, ..Entry::new(key, None, Vec::new()) }
+    }
+
+    fn add(&self, key: usize, id: usize, origin: Origin, variant: Variant) -> Entry {
+        let is_own = |part: &&Sibling| match variant {
+            Variant::SumIsTakenOver => part.dot.origin.node == origin.node,
+            _ => part.dot.origin == origin,
+        };
+        let own = || self.keys[key].iter().filter(is_own);
+        let sum = amount(id) + own().filter_map(|part| part.value.counter()).sum::<i128>();
+        Entry::new(KEYS[key].into(), Some(Value::Counter(sum)), own().map(|part| part.dot).collect())
     }
 
     /// Applies an op that has all its dependencies.
@@ -202,15 +229,16 @@ impl Process {
 
 impl State {
     /// Accepts a write and leaves it unsynced. Without a `client`, the write has no context. `entries` are the keys,
-    /// each with whether it gets a value.
-    pub(crate) fn write(&mut self, process: usize, client: Option<usize>, entries: &[(usize, bool)], rules: Rules) {
+    /// each with its change.
+    pub(crate) fn write(&mut self, process: usize, client: Option<usize>, entries: &[(usize, Change)], rules: Rules) {
         let id = self.ops.len();
         let name = rules.names.of(self.incarnations + 1);
         let writer = &mut self.processes[process];
         let (before, held) = (writer.staged.held, writer.staged.clone());
         let (dot, parents, deps) = writer.next_dot(name);
         self.incarnations += u64::from(dot.counter == 1);
-        let entries = entries.iter().map(|(key, has_value)| {
+        let change = entries[0].1;
+        let entries = entries.iter().map(|(key, change)| {
             let dots = held.keys[*key].iter().map(|sibling| sibling.dot);
             let replaces = match client {
                 None => dots.collect(),
@@ -219,14 +247,24 @@ impl State {
                     dots.filter(|dot| seen.covers(*dot, &held.ancestry)).collect()
                 }
             };
-            Entry { key: KEYS[*key].into(), value: has_value.then(|| "v".into()), replaces }
+            match change {
+                Change::Set => Entry::new(KEYS[*key].into(), Some("v".into()), replaces),
+                Change::Delete => Entry::new(KEYS[*key].into(), None, replaces),
+                Change::Touch => held.touch(*key, id, rules.variant),
+                Change::Add => held.add(*key, id, dot.origin, rules.variant),
+            }
         });
         let entries = entries.collect();
-        let op = Op { dot, parents, deps, hlc: Hlc(0), entries, trace: None, idempotency_key: None };
+        let op = Op { dot, parents, deps, hlc: Hlc(0), entries, trace: None, idempotency_key: None, request: None };
         Arc::make_mut(&mut writer.staged).deliver(id, &op, rules.variant);
         writer.waiting.push((id, client));
-        let seen = client.map_or(before, |client| self.clients[client].seen);
-        self.ops.push(Arc::new(Accepted { op, process, before, seen }));
+        let of_origin = before.iter().filter(|id| self.ops[*id].op.dot.origin == dot.origin);
+        let seen = match change {
+            Change::Set | Change::Delete => client.map_or(before, |client| self.clients[client].seen),
+            Change::Touch => OpSet::default(),
+            Change::Add => of_origin.fold(OpSet::default(), OpSet::with),
+        };
+        self.ops.push(Arc::new(Accepted { op, change, process, before, seen }));
         self.left.writes -= 1;
     }
 
@@ -288,6 +326,11 @@ impl State {
     }
 }
 
+/// What the op `id` adds: a decimal digit of its own, so a sum shows how often each add counts.
+pub(crate) fn amount(id: usize) -> i128 {
+    10_i128.pow(id as u32)
+}
+
 /// The keys that writes use.
 pub(crate) const KEYS: [&str; 2] = ["k0", "k1"];
 
@@ -318,7 +361,8 @@ impl Hash for State {
         // with equal hashes count as one.
         for accepted in &self.ops {
             let op = &accepted.op;
-            (accepted.process, accepted.before, accepted.seen, op.dot, &op.parents, &op.deps).hash(state);
+            (accepted.change, accepted.process, accepted.before, accepted.seen, op.dot, &op.parents, &op.deps)
+                .hash(state);
             for entry in &op.entries {
                 (&entry.key, entry.value.is_some(), &entry.replaces).hash(state);
             }
@@ -350,7 +394,7 @@ impl Hash for VolumeContents {
         hash_vector(&self.vector, state);
         for siblings in &self.keys {
             siblings.len().hash(state);
-            siblings.iter().for_each(|sibling| sibling.dot.hash(state));
+            siblings.iter().for_each(|sibling| (sibling.dot, sibling.expiry.ttl_ms).hash(state));
         }
     }
 }

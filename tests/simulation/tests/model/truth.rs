@@ -1,10 +1,10 @@
 //! The properties of every state. They are judged only from what each write knew.
 
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{VersionVector, WallMs};
 use stateright::Property;
 
-use crate::state::{Accepted, KEYS, OpSet, State, VolumeContents, key_index};
-use crate::{Bounds, Variant};
+use crate::state::{Accepted, KEYS, OpSet, State, VolumeContents, amount, key_index};
+use crate::{Bounds, Change, Variant};
 
 pub(crate) const SIBLINGS: &str = "siblings are the maximal writes delivered";
 pub(crate) const COVERED: &str = "a vector covers what was delivered, no more and no less";
@@ -14,6 +14,9 @@ pub(crate) const REPLACED: &str = "a write replaces what its client has seen, no
 pub(crate) const WAITED: &str = "a token is reached exactly where all is that it stands for";
 pub(crate) const FOLDED: &str = "after its own write a node has one entry of its own";
 pub(crate) const SETTLED: &str = "delivering everything makes all nodes equal";
+pub(crate) const DELETED: &str = "a key stays empty once all of its writes were deleted";
+pub(crate) const RENEWED: &str = "a value has the expiry of a touch that no later touch knew";
+pub(crate) const COUNTED: &str = "an add counts once, unless a delete knew it, and never twice";
 
 pub(crate) fn properties() -> Vec<Property<Bounds>> {
     vec![
@@ -25,6 +28,9 @@ pub(crate) fn properties() -> Vec<Property<Bounds>> {
         Property::always(WAITED, tokens_wait_for_what_they_stand_for),
         Property::always(FOLDED, writers_have_one_entry),
         Property::always(SETTLED, |bounds, state| settles(state, bounds.rules.variant)),
+        Property::always(DELETED, |_, state| holdings(state).all(|holding| stays_deleted(state, holding))),
+        Property::always(RENEWED, |_, state| holdings(state).all(|holding| last_touch_counts(state, holding))),
+        Property::always(COUNTED, |_, state| holdings(state).all(|holding| adds_count_once(state, holding))),
     ]
 }
 
@@ -55,6 +61,45 @@ fn siblings_are_maximal(state: &State, holding: &VolumeContents) -> bool {
         let expected = maximal(state, holding.held, key);
         let has = |id: usize| siblings.iter().any(|sibling| sibling.dot == state.ops[id].op.dot);
         siblings.len() == expected.iter().count() && expected.iter().all(has)
+    })
+}
+
+/// Returns the ops among `held` that make this change to the first key.
+fn with_change(state: &State, held: OpSet, change: Change) -> OpSet {
+    let ids = (0..state.ops.len()).filter(|id| state.ops[*id].change == change);
+    ids.fold(OpSet::default(), OpSet::with).and(held)
+}
+
+/// Returns the ops that a delete among `held` was meant to replace.
+fn deleted(state: &State, held: OpSet) -> OpSet {
+    let deletes = with_change(state, held, Change::Delete).iter().map(|id| &state.ops[id]);
+    deletes.fold(OpSet::default(), |set, delete| set.or(delete.before.and(delete.seen)))
+}
+
+fn stays_deleted(state: &State, VolumeContents { held, keys, .. }: &VolumeContents) -> bool {
+    let writes = with_change(state, *held, Change::Set).or(with_change(state, *held, Change::Add));
+    keys[0].is_empty() || !deleted(state, *held).includes(writes)
+}
+
+fn last_touch_counts(state: &State, VolumeContents { held, keys, .. }: &VolumeContents) -> bool {
+    let all = with_change(state, *held, Change::Touch);
+    keys[0].iter().all(|sibling| {
+        let knew = |touch: &usize| state.ops[*touch].before.iter().any(|id| state.ops[id].op.dot == sibling.dot);
+        let touches = || all.iter().filter(knew);
+        let mut last = touches().filter(|touch| !touches().any(|later| state.ops[later].before.has(*touch)));
+        if sibling.expiry.is_set() {
+            last.any(|touch| state.ops[touch].op.entries[0].expiry == sibling.expiry)
+        } else {
+            last.next().is_none()
+        }
+    })
+}
+
+fn adds_count_once(state: &State, VolumeContents { held, keys, .. }: &VolumeContents) -> bool {
+    let sum = || keys[0].clone().live(WallMs(0)).latest().and_then(|shown| shown.value.counter()).unwrap_or(0);
+    with_change(state, *held, Change::Add).iter().all(|add| match sum() / amount(add) % 10 {
+        0 => deleted(state, *held).has(add),
+        times => times == 1,
     })
 }
 

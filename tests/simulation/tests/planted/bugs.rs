@@ -15,19 +15,19 @@ pub(crate) struct Place {
     pub instead: &'static str,
 }
 
-const WRITE: &str = "protocol/src/replica/write.rs";
+pub(crate) const WRITE: &str = "protocol/src/replica/write.rs";
 const STAGING: &str = "protocol/src/replica/staging.rs";
 const RECEIVE: &str = "protocol/src/replica/receive.rs";
 const LINK: &str = "protocol/src/replica/link.rs";
 const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";
 const OP: &str = "protocol/src/replica/op.rs";
-const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
-const SIBLINGS: &str = "protocol/src/replica/siblings.rs";
+pub(crate) const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
+pub(crate) const SIBLINGS: &str = "protocol/src/replica/siblings.rs";
 const DUPLICATE_IDS: &str = "protocol/src/replica/duplicate_ids.rs";
 const REPLICA: &str = "protocol/src/replica/mod.rs";
 const STATE_TRANSFER: &str = "protocol/src/replica/state_transfer/mod.rs";
-const STATE_MERGE: &str = "protocol/src/replica/state_transfer/merge.rs";
-const INCOMING_STATE: &str = "protocol/src/replica/state_transfer/incoming.rs";
+pub(crate) const STATE_MERGE: &str = "protocol/src/replica/state_transfer/merge.rs";
+pub(crate) const INCOMING_STATE: &str = "protocol/src/replica/state_transfer/incoming.rs";
 const ANCESTRY: &str = "protocol/src/causality/ancestry.rs";
 const LINEAGE: &str = "protocol/src/causality/lineage.rs";
 const CONTEXT: &str = "protocol/src/causality/context.rs";
@@ -37,17 +37,17 @@ const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";
 const WORLD: &str = "tests/simulation/src/world/mod.rs";
 const TRIMMING: &str = "tests/simulation/src/world/trimming.rs";
 
-const fn one(name: &'static str, places: &'static [Place; 1]) -> Bug {
+pub(crate) const fn one(name: &'static str, places: &'static [Place; 1]) -> Bug {
     Bug { name, places }
 }
 
-const fn at(file: &'static str, find: &'static str, instead: &'static str) -> Place {
+pub(crate) const fn at(file: &'static str, find: &'static str, instead: &'static str) -> Place {
     Place { file, find, instead }
 }
 
 pub(crate) const BUGS: &[Bug] = &[
     // Idempotency keys.
-    one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.entries.get(key).copied()»", "None")]),
+    one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.entries.get(key).cloned()»", "None")]),
     one("names-lost-at-a-start", &[at(REPLICA, "IdempotencyCache::new(«keyed»)", "KeyedOps::default()")]),
     one("repeat-answered-before-it-is-durable", &[at(IDEMPOTENCY, "if «position <= self.durable» {", "true")]),
     one(
@@ -118,11 +118,11 @@ pub(crate) const BUGS: &[Bug] = &[
         "acknowledged-before-it-is-durable",
         &[at(
             WRITE,
-            "«self.stage(op, keys, OpSource::Client(request, replaces), now, effects)»;",
+            "«self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects)»;",
             "{
-                self.stage(op, keys, OpSource::Client(request, replaces), now, effects);
+                self.stage(op, keys, OpSource::Client(request, replaces, results.clone()), now, effects);
                 let context = crate::causality::CausalContext::of_state(self.staged.clone());
-                let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false });
+                let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
                 effects.push(Effect::Written { request, outcome });
             }",
         )],
@@ -143,8 +143,8 @@ pub(crate) const BUGS: &[Bug] = &[
             "zip(«keys»)",
             "{
                 let mut keys = keys;
-                let others: Vec<Siblings> = keys.iter().rev().map(|key| key.kept.clone()).collect();
-                keys.iter_mut().zip(others).for_each(|(key, other)| key.kept = other);
+                let others: Vec<Siblings> = keys.iter().rev().map(|key| key.siblings.clone()).collect();
+                keys.iter_mut().zip(others).for_each(|(key, other)| key.siblings = other);
                 keys
             }",
         )],
@@ -152,7 +152,7 @@ pub(crate) const BUGS: &[Bug] = &[
     // Siblings.
     one(
         "delete-replaces-nothing",
-        &[at(WRITE, "Replaces::Held => «dots»", "if value.is_some() { dots } else { Vec::new() }")],
+        &[at(WRITE, "Replaces::Held => «dots»", "if entry.value.is_some() { dots } else { Vec::new() }")],
     ),
     one(
         "one-sibling-replaced",
@@ -162,7 +162,14 @@ pub(crate) const BUGS: &[Bug] = &[
         "replaces-what-it-did-not-name",
         &[at(SIBLINGS, "«!entry.replaces.contains(&sibling.dot)»", "entry.replaces.is_empty()")],
     ),
-    one("siblings-that-stay-are-dropped", &[at(STAGING, "if «stay == 0» {", "stay < siblings || siblings == 0")]),
+    one(
+        "siblings-that-stay-are-dropped",
+        &[at(
+            STAGING,
+            "«dots.iter().all(|dot| entry.replaces.contains(dot))»",
+            "dots.iter().any(|dot| entry.replaces.contains(dot))",
+        )],
+    ),
     one("latest-is-the-first", &[at(SIBLINGS, "«self.0.last()»", "self.0.first()")]),
     one(
         "newest-is-the-latest",

@@ -1,16 +1,18 @@
-//! Planted bugs: activates one after the other, and checks that the simulation finds each from what clients saw.
+//! Planted bugs: activates one after the other, and checks that the simulation finds each.
 //!
 //! One program contains all bugs; `CAUSEWAY_PLANTED` names the active one.
 
 #![allow(clippy::unwrap_used)]
 
 mod bugs;
+mod extended;
 mod plant;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bugs::{BUGS, Bug};
+use extended::EXTENDED_BUGS;
 use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
@@ -26,7 +28,7 @@ fn read(file: &str) -> String {
 
 #[test]
 fn every_bug_has_its_places() {
-    for (file, text) in planted(BUGS, read) {
+    for (file, text) in planted(BUGS.iter().chain(EXTENDED_BUGS), read) {
         assert_ne!(text, read(&file));
     }
     assert!(BUGS.len() >= 20);
@@ -36,23 +38,29 @@ fn every_bug_has_its_places() {
 #[ignore = "it builds a copy of the workspace: tests/run planted"]
 fn every_bug_is_found() {
     let program = build();
+    let missed = [missed(&program, BUGS, &[]), missed(&program, EXTENDED_BUGS, &["--extended"])].concat();
+    assert_eq!(missed, [""; 0], "not found in {SCHEDULES} schedules");
+}
+
+/// Returns the bugs that the simulator does not find with these flags, and prints a line for each of the others.
+fn missed(program: &Path, bugs: &[Bug], flags: &[&str]) -> Vec<&'static str> {
     let plays = |bug: &str, schedules: u64| {
         let schedules = schedules.to_string();
         let arguments = ["run", &schedules, "--few", "--no-shrink"];
-        let output = Command::new(&program).args(arguments).env("CAUSEWAY_PLANTED", bug).output().unwrap();
+        let output = Command::new(program).args(arguments).args(flags).env("CAUSEWAY_PLANTED", bug).output().unwrap();
         (output.status.success(), String::from_utf8(output.stdout).unwrap())
     };
     let (healthy, said) = plays("none", 100);
     assert!(healthy, "with all bugs asleep: {said}");
     let mut missed = Vec::new();
-    for Bug { name, .. } in BUGS {
+    for Bug { name, .. } in bugs {
         let (healthy, said) = plays(name, SCHEDULES);
         match found(&said) {
             Some((seed, property)) if !healthy => println!("| `{name}` | {} | `{property}` |", seed + 1),
             _ => missed.push(*name),
         }
     }
-    assert_eq!(missed, [""; 0], "not found in {SCHEDULES} schedules");
+    missed
 }
 
 /// The seed and the property in a line like "seed 3 breaks 'durability': …".
@@ -73,7 +81,7 @@ fn build() -> PathBuf {
     for part in ["Cargo.toml", "Cargo.lock", "benches", "clients/rust", "protocol", "src", "tests"] {
         copy_all(&root().join(part), &copy.join(part));
     }
-    for (file, text) in planted(BUGS, read) {
+    for (file, text) in planted(BUGS.iter().chain(EXTENDED_BUGS), read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
     let built = Command::new(env!("CARGO"))

@@ -24,7 +24,10 @@ type Range = (usize, usize);
 type Wrong<'a> = (&'a str, &'a str);
 
 /// Returns the files that the bugs change, with all bugs in them. `read` returns a file's text.
-pub(crate) fn planted(bugs: &[Bug], read: impl Fn(&str) -> String) -> BTreeMap<String, String> {
+pub(crate) fn planted(
+    bugs: impl Iterator<Item = &'static Bug>,
+    read: impl Fn(&str) -> String,
+) -> BTreeMap<String, String> {
     let mut files: BTreeMap<&str, BTreeMap<Range, Vec<Wrong<'_>>>> = BTreeMap::new();
     for bug in bugs {
         for place in bug.places {
