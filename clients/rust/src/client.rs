@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::http::{Tls, Wire};
 use crate::logic::calls::{Settings, checked_header, checked_timeout};
 use crate::logic::nodes::Nodes;
+use crate::logic::watching::WatchedKeys;
 use crate::{Session, Watch};
 
 /// A client of one cluster. Its clones share connections and health information about the nodes.
@@ -52,7 +53,12 @@ impl Client {
 
     /// Watches the keys that begin with `prefix`; an empty prefix matches all keys.
     pub fn watch(&self, prefix: impl Into<String>) -> Watch {
-        Watch::new(self.clone(), prefix.into())
+        Watch::new(self.clone(), WatchedKeys::Prefix(prefix.into()))
+    }
+
+    /// Watches exactly one key.
+    pub fn watch_key(&self, key: impl Into<String>) -> Watch {
+        Watch::new(self.clone(), WatchedKeys::Key(key.into()))
     }
 }
 

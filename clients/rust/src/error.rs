@@ -27,9 +27,9 @@ pub enum Error {
     /// The answer does not come from a Causeway node, or this crate does not understand it.
     #[error("an answer is not as a node's: {0}")]
     BadAnswer(String),
-    /// The siblings of a key are too large for one answer, so the node left some out. Merging the others would delete
-    /// these.
-    #[error("{left_out} siblings of the key {key:?} are too large to be read with the others")]
+    /// The node left out some siblings of a key: they are not text, or too large for one answer. Merging the others
+    /// would delete these.
+    #[error("{left_out} siblings of the key {key:?} are not text, or too large to be read with the others")]
     SiblingsLeftOut {
         /// The key.
         key: String,
@@ -72,6 +72,11 @@ fn joined(reasons: &BTreeMap<String, String>) -> String {
 /// The client did not send the write to another node, which could have made it twice. If you accept two equal siblings,
 /// send `values` again with the same `idempotency_key`. This goes to any node, and a node that has received the first
 /// write does not repeat it.
+///
+/// Another node could count an add twice. Repeat a write with adds only through a client that knows just `node`, within
+/// ten minutes of the first attempt.
+///
+/// After [`delete_prefix`](crate::Session::delete_prefix), `values` and `idempotency_key` are empty: call it again.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("whether the write was made at {node} is unknown: {reason}")]
 #[non_exhaustive]
@@ -128,6 +133,11 @@ pub enum ProblemKind {
     Unavailable,
     /// Any other refusal.
     Other,
+    /// An add found a value that is not a counter. Delete the key, or use another one.
+    NotACounter,
+    /// Bytes, expiries and counters need support on every node, and a member is older or has not answered yet.
+    /// [`Problem::members`] names it in `node` and `address`.
+    NotSupportedYet,
 }
 
 /// Writes of one origin that the session has seen and a node lacks.
@@ -170,6 +180,8 @@ impl Problem {
             ("/problems/too-many-siblings", _) => ProblemKind::TooManySiblings,
             ("/problems/idempotency-key-reused", _) => ProblemKind::IdempotencyKeyReused,
             ("/problems/context-not-reached", _) => ProblemKind::ContextNotReached,
+            ("/problems/not-a-counter", _) => ProblemKind::NotACounter,
+            ("/problems/not-supported-yet", _) => ProblemKind::NotSupportedYet,
             (_, 400 | 415 | 422) => ProblemKind::BadRequest,
             (_, 401 | 403) => ProblemKind::NotAllowed,
             (_, 413) => ProblemKind::TooLarge,

@@ -23,7 +23,9 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod binary;
 mod client;
+mod decode;
 mod error;
 mod http;
 mod logic;
@@ -32,11 +34,12 @@ mod session;
 mod values;
 mod watch;
 
+pub use binary::{BinarySibling, BinarySiblings, Item};
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, Lack, OutcomeUnknown, Problem, ProblemKind};
 pub use logic::events::RawEvent;
 pub use logic::steps::Failure;
 pub use raw::{RawRequest, RawResponse};
 pub use session::{Listing, Session};
-pub use values::{Acks, Change, Entry, Event, Replaces, Sibling, Siblings, Values, WriteOptions, Written};
+pub use values::{Acks, Change, Deleted, Entry, Event, Replaces, Sibling, Siblings, Values, WriteOptions, Written};
 pub use watch::Watch;

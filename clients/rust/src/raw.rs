@@ -33,6 +33,12 @@ impl RawRequest {
         Self { call: Call::get(String::new()), url, timeout: None, is_stream: false }
     }
 
+    /// Creates a `DELETE` request.
+    pub fn delete(path: &str) -> Self {
+        let get = Self::get(path);
+        Self { call: Call { method: "DELETE", ..get.call }, ..get }
+    }
+
     /// Creates a request with a method such as `PUT`, and a JSON body.
     pub fn json(method: &'static str, path: &str, body: &Value) -> Self {
         let get = Self::get(path);

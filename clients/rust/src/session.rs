@@ -9,9 +9,9 @@ use futures_util::stream;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use crate::logic::errands::{Errand, Key, List, Merged, Read, Run, Set, Step, Update};
+use crate::logic::errands::{Errand, Fetch, Key, Merged, NOT_ENOUGH, Read, Run, Set, Step, Update};
 use crate::logic::seen::Seen;
-use crate::{Client, Siblings, Values, WriteOptions, Written};
+use crate::{BinarySiblings, Client, Deleted, Item, Siblings, Values, WriteOptions, Written};
 
 /// A stream over a list that the session reads page by page.
 pub type Listing<'a, T> = Pin<Box<dyn Stream<Item = Result<T, Error>> + Send + 'a>>;
@@ -58,11 +58,17 @@ impl Session {
         self.seen.defer();
     }
 
-    /// Reads all siblings of a key.
+    /// Reads all siblings of a key that are text. [`Siblings::left_out`] counts the others.
     pub async fn read(&mut self, key: impl Into<String>) -> Result<Siblings, Error> {
         let key = key.into();
         let mut found = self.run(Read::new([key.clone()])).await?;
-        found.remove(&key).ok_or_else(|| Error::BadAnswer("it lacks the key that was asked for".to_owned()))
+        found.remove(&key).ok_or_else(key_is_missing)
+    }
+
+    /// Reads all siblings of a key, text or not.
+    pub async fn read_bytes(&mut self, key: impl Into<String>) -> Result<BinarySiblings, Error> {
+        let (_, mut found) = self.run(Fetch::bytes(key.into())).await?;
+        found.keys.pop().ok_or_else(key_is_missing)
     }
 
     /// Reads all siblings of several keys, as of one instant unless they exceed 8 MiB.
@@ -79,12 +85,62 @@ impl Session {
         self.write(Values::new().set(key, value), WriteOptions::new()).await
     }
 
+    /// Like [`set`](Session::set), for a value that need not be text.
+    pub async fn set_bytes(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Result<Written, Error> {
+        self.write(Values::new().set_bytes(key, value), WriteOptions::new()).await
+    }
+
+    /// Gives a key another time to live (`None` is unlimited), and returns whether the key had a value at the node.
+    ///
+    /// A touch writes no value, so it never undoes a concurrent write or delete.
+    pub async fn touch(&mut self, key: impl Into<String>, ttl: impl Into<Option<Duration>>) -> Result<bool, Error> {
+        Ok(self.write(Values::new().touch(key), WriteOptions::new().ttl(ttl)).await?.missing.is_empty())
+    }
+
+    /// Adds to a counter, which starts at 0, and returns the sum that the node then has.
+    ///
+    /// If the answer is lost, the call asks only the same node again, so the amount never counts twice. If that node
+    /// does not answer in time, the call returns [`Error::OutcomeUnknown`].
+    pub async fn add(&mut self, key: impl Into<String>, amount: i64) -> Result<i128, Error> {
+        let written = self.write(Values::new().add(key, amount), WriteOptions::new()).await?;
+        written.sums.into_values().next().ok_or_else(key_is_missing)
+    }
+
     /// Deletes one key. A concurrent write survives.
     pub async fn delete(&mut self, key: impl Into<String>) -> Result<Written, Error> {
         self.write(Values::new().delete(key), WriteOptions::new()).await
     }
 
-    /// Writes and deletes keys: all or none.
+    /// Deletes the keys that begin with `prefix`: the values that the session has seen, or without a context all that
+    /// the node holds. Concurrent writes survive. The prefix must not be empty.
+    ///
+    /// Many keys take several writes, and the timeout applies to each. After any error, some keys may be deleted.
+    pub async fn delete_prefix(&mut self, prefix: impl Into<String>) -> Result<Deleted, Error> {
+        self.delete_prefix_with(prefix, WriteOptions::new()).await
+    }
+
+    /// Like [`delete_prefix`](Session::delete_prefix), with the options `acks`, `replaces` and `wait`.
+    pub async fn delete_prefix_with(
+        &mut self,
+        prefix: impl Into<String>,
+        options: WriteOptions,
+    ) -> Result<Deleted, Error> {
+        if options.ttl.is_some() || options.idempotency_key.is_some() {
+            return Err(Error::Unusable("deleting a prefix takes no time to live and no idempotency key".to_owned()));
+        }
+        let prefix = prefix.into();
+        let mut deleted = Deleted { keys: 0, enough: true };
+        loop {
+            let (status, batch) = self.run(Fetch::delete_prefix(&prefix, &options)).await?;
+            deleted.keys += batch.deleted;
+            deleted.enough &= status != NOT_ENOUGH;
+            if !batch.more {
+                return Ok(deleted);
+            }
+        }
+    }
+
+    /// Changes several keys: all or none.
     pub async fn write(&mut self, values: Values, options: WriteOptions) -> Result<Written, Error> {
         self.run(Set::new(values, options)).await
     }
@@ -93,6 +149,8 @@ impl Session {
     ///
     /// A value that another client writes between this call's read and write stays as a sibling; the next `update`
     /// merges it. `merge` may be called more than once.
+    ///
+    /// The result is text that never expires, unless [`update_with`](Session::update_with) gives it a time to live.
     pub async fn update<R: Into<Option<String>>>(
         &mut self,
         key: impl Into<String>,
@@ -134,7 +192,8 @@ impl Session {
         }
     }
 
-    /// Merges the siblings of a key if there are several, and returns the value that the key then has.
+    /// Merges the siblings of a key if there are several, and returns the value that the key then has. A merged value
+    /// never expires.
     pub async fn resolve<R: Into<Option<String>>>(
         &mut self,
         key: impl Into<String>,
@@ -162,6 +221,11 @@ impl Session {
         Box::pin(futures_util::TryStreamExt::map_ok(keys, |Key { key }| key))
     }
 
+    /// Lists the keys that begin with `prefix` with their values, in byte order. Each page is from one instant.
+    pub fn items(&mut self, prefix: impl Into<String>) -> Listing<'_, Item> {
+        Box::pin(self.list("/keys?values=true", 1000, prefix.into()))
+    }
+
     /// Lists the keys that begin with `prefix` and have several siblings, with these siblings.
     pub fn conflicts(&mut self, prefix: impl Into<String>) -> Listing<'_, Siblings> {
         Box::pin(self.list("/conflicts", 100, prefix.into()))
@@ -180,7 +244,7 @@ impl Session {
                 while page.is_empty()
                     && let Some(from) = after
                 {
-                    let found = session.run(List::<T>::new(path, limit, &prefix, from.as_deref())).await?;
+                    let (_, found) = session.run(Fetch::page(path, limit, &prefix, from.as_deref())).await?;
                     page = found.keys.into();
                     after = found.next.map(Some);
                 }
@@ -202,4 +266,8 @@ impl Session {
             }
         }
     }
+}
+
+fn key_is_missing() -> Error {
+    Error::BadAnswer("it lacks the key that was asked for".to_owned())
 }

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::time::{Duration, SystemTime};
 
-use serde::{Deserialize, Deserializer, Serialize};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
+
+use crate::decode;
 
 /// One of the values of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -17,10 +21,16 @@ pub struct Sibling {
     /// The id of the node that accepted the write.
     pub node: u32,
     /// The time of the write, by that node's clock.
-    #[serde(deserialize_with = "time")]
+    #[serde(deserialize_with = "decode::time")]
     pub written_at: SystemTime,
     /// The position in the order in which values reached the node that answered.
     pub arrival: i64,
+    /// When the value expires, in cluster time; `None` if it never does.
+    #[serde(default, deserialize_with = "decode::optional_time")]
+    pub expires_at: Option<SystemTime>,
+    /// Whether the value is the sum of a counter, in decimal.
+    #[serde(default)]
+    pub counter: bool,
 }
 
 /// All values of a key: none, one, or several from concurrent writes. The value that reached the node last comes first.
@@ -31,7 +41,7 @@ pub struct Siblings {
     pub key: String,
     /// The values.
     pub siblings: Vec<Sibling>,
-    /// The number of siblings that were too large to be shown. Unless it is 0,
+    /// The number of siblings that are not text, or were too large to be shown. Unless it is 0,
     /// [`Session::update`](crate::Session::update) and [`Session::resolve`](crate::Session::resolve) refuse to merge.
     #[serde(default)]
     pub left_out: u64,
@@ -78,10 +88,27 @@ impl<'a> IntoIterator for &'a Siblings {
     }
 }
 
-/// The keys of a write, each with its new value; `None` deletes the key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(transparent)]
-pub struct Values(BTreeMap<String, Option<String>>);
+/// The keys of a write, each with its change. A later change of a key replaces an earlier one.
+///
+/// [`iter`](Values::iter) and the serialized form have only the text values and the deletes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Values {
+    changes: BTreeMap<String, KeyChange>,
+    /// Copied from the options of the write, so that a repeat of `OutcomeUnknown::values` is the same request.
+    pub(crate) ttl: Option<Ttl>,
+}
+
+/// A time to live; `None` is unlimited.
+type Ttl = Option<Duration>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum KeyChange {
+    /// `None` deletes the key.
+    Text(Option<String>),
+    Bytes(Vec<u8>),
+    Add(i64),
+    Touch,
+}
 
 impl Values {
     /// Creates an empty collection.
@@ -91,27 +118,83 @@ impl Values {
 
     /// Adds a key and its new value.
     #[must_use]
-    pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.0.insert(key.into(), Some(value.into()));
-        self
+    pub fn set(self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.with(key, KeyChange::Text(Some(value.into())))
+    }
+
+    /// Adds a key and its new value, which need not be text.
+    #[must_use]
+    pub fn set_bytes(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Self {
+        match String::from_utf8(value.into()) {
+            Ok(text) => self.set(key, text),
+            Err(error) => self.with(key, KeyChange::Bytes(error.into_bytes())),
+        }
     }
 
     /// Adds a key to delete.
     #[must_use]
-    pub fn delete(mut self, key: impl Into<String>) -> Self {
-        self.0.insert(key.into(), None);
+    pub fn delete(self, key: impl Into<String>) -> Self {
+        self.with(key, KeyChange::Text(None))
+    }
+
+    /// Adds `amount` to a counter; [`Written::sums`] has the result. Like every change, it replaces an earlier one of
+    /// the same key: two amounts are not summed.
+    #[must_use]
+    pub fn add(self, key: impl Into<String>, amount: i64) -> Self {
+        self.with(key, KeyChange::Add(amount))
+    }
+
+    /// Changes the expiry of a key without writing its value. The write needs [`WriteOptions::ttl`].
+    #[must_use]
+    pub fn touch(self, key: impl Into<String>) -> Self {
+        self.with(key, KeyChange::Touch)
+    }
+
+    fn with(mut self, key: impl Into<String>, change: KeyChange) -> Self {
+        self.changes.insert(key.into(), change);
         self
     }
 
-    /// Iterates over the keys, in byte order, with their new values.
+    /// Iterates over the keys that get text or are deleted (`None`), in byte order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
-        self.0.iter().map(|(key, value)| (key.as_str(), value.as_deref()))
+        self.changes.iter().filter_map(|(key, change)| match change {
+            KeyChange::Text(value) => Some((key.as_str(), value.as_deref())),
+            _ => None,
+        })
+    }
+
+    /// Returns the body of `PATCH /set`. Unused fields are absent, because older nodes know only `values`.
+    pub(crate) fn body(&self) -> Value {
+        let mut body = json!({ "values": {} });
+        let mut touched = Vec::new();
+        for (key, change) in &self.changes {
+            match change {
+                KeyChange::Text(value) => body["values"][key] = json!(value),
+                KeyChange::Bytes(bytes) => body["base64"][key] = BASE64_STANDARD.encode(bytes).into(),
+                KeyChange::Add(amount) => body["add"][key] = json!(amount),
+                KeyChange::Touch => touched.push(key),
+            }
+        }
+        if !touched.is_empty() {
+            body["touch"] = json!(touched);
+        }
+        if let Some(ttl) = self.ttl {
+            body["ttl"] = ttl.map(|ttl| ttl.as_secs_f64()).into();
+        }
+        body
+    }
+}
+
+impl Serialize for Values {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Some formats need the length of a map in advance.
+        serializer.collect_map(self.iter().collect::<Vec<_>>())
     }
 }
 
 impl<K: Into<String>> FromIterator<(K, Option<String>)> for Values {
     fn from_iter<I: IntoIterator<Item = (K, Option<String>)>>(pairs: I) -> Self {
-        Self(pairs.into_iter().map(|(key, value)| (key.into(), value)).collect())
+        pairs.into_iter().fold(Self::new(), |values, (key, value)| values.with(key, KeyChange::Text(value)))
     }
 }
 
@@ -161,6 +244,7 @@ pub struct WriteOptions {
     pub(crate) replaces: Option<Replaces>,
     pub(crate) wait: Option<Duration>,
     pub(crate) idempotency_key: Option<String>,
+    pub(crate) ttl: Option<Ttl>,
 }
 
 impl WriteOptions {
@@ -190,6 +274,14 @@ impl WriteOptions {
         self
     }
 
+    /// Sets the time to live of all keys in the write: at most ten years, or `None` for unlimited. Without this option,
+    /// a value never expires, and a counter keeps its expiry.
+    #[must_use]
+    pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Self {
+        self.ttl = Some(ttl.into());
+        self
+    }
+
     /// Sets the idempotency key: that of an earlier write to repeat it safely. By default, each write gets a new one.
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
@@ -212,13 +304,29 @@ pub struct Written {
     pub enough: bool,
     /// Whether the node had already made the write, under the same idempotency key.
     pub replayed: bool,
+    /// The sum of each counter after its add, as far as the node knows the adds of other nodes.
+    pub sums: BTreeMap<String, i128>,
+    /// The touched keys that had no value at the node.
+    pub missing: Vec<String>,
+    /// When the written values expire, in cluster time; `None` if they never do.
+    pub expires_at: Option<SystemTime>,
 }
 
 impl Written {
-    /// Returns the new value of the first key; `None` if the write deleted it.
+    /// Returns the new value of the first key in [`Values::iter`]; `None` if the write deleted it.
     pub fn value(&self) -> Option<&str> {
         self.values.iter().next().and_then(|(_, value)| value)
     }
+}
+
+/// The result of [`Session::delete_prefix`](crate::Session::delete_prefix).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Deleted {
+    /// How many keys were deleted. It lacks the keys of a request whose answer was lost.
+    pub keys: u64,
+    /// Whether as many nodes as `acks` asked for confirmed the deletes of these keys.
+    pub enough: bool,
 }
 
 /// The change of one key by a write.
@@ -227,10 +335,25 @@ impl Written {
 pub struct Entry {
     /// The key.
     pub key: String,
-    /// The new value; `None` if the write deleted the key.
+    /// The new value; `None` if the write deleted the key, or if the value is not text.
     pub value: Option<String>,
+    #[serde(default, rename = "base64", deserialize_with = "decode::optional_base64")]
+    binary: Option<Vec<u8>>,
+    /// When the value expires, in cluster time; `None` if it never does.
+    #[serde(default, deserialize_with = "decode::optional_time")]
+    pub expires_at: Option<SystemTime>,
+    /// Whether the value is the sum of a counter, in decimal.
+    #[serde(default)]
+    pub counter: bool,
     /// The dots of the siblings that the write removed.
     pub replaces: Vec<String>,
+}
+
+impl Entry {
+    /// Returns the new value, text or not; `None` if the write deleted the key.
+    pub fn bytes(&self) -> Option<&[u8]> {
+        self.value.as_deref().map(str::as_bytes).or(self.binary.as_deref())
+    }
 }
 
 /// One write, as a watch reports it.
@@ -245,7 +368,7 @@ pub struct Change {
     /// The id of the node that accepted the write.
     pub node: u32,
     /// The time of the write, by that node's clock.
-    #[serde(deserialize_with = "time")]
+    #[serde(deserialize_with = "decode::time")]
     pub written_at: SystemTime,
     /// The trace id, if a trace was recorded.
     pub trace_id: Option<String>,
@@ -268,9 +391,4 @@ pub enum Event {
     Change(Change),
     /// The watch may have missed changes. Read the watched keys again at the `Start` that follows.
     Reset,
-}
-
-fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    humantime::parse_rfc3339(&text).map_err(serde::de::Error::custom)
 }

@@ -1,4 +1,4 @@
-//! A stream of all changes of a prefix.
+//! A stream of all changes of a prefix or a key.
 
 use std::fmt;
 use std::future::Future;
@@ -11,7 +11,7 @@ use reqwest::Response;
 
 use crate::error::Error;
 use crate::http::Wire;
-use crate::logic::watching::{Came, Step, Watching};
+use crate::logic::watching::{Came, Step, WatchedKeys, Watching};
 use crate::{Client, Event};
 
 /// A stream of events that reports each change once, after all changes that it depends on.
@@ -50,8 +50,8 @@ pub struct Watch {
 type Done = (Option<Response>, Option<Came>);
 
 impl Watch {
-    pub(crate) fn new(client: Client, prefix: String) -> Self {
-        let logic = Watching::new(client.settings, prefix);
+    pub(crate) fn new(client: Client, keys: WatchedKeys) -> Self {
+        let logic = Watching::new(client.settings, keys);
         Self { wire: client.wire, logic, response: None, doing: None }
     }
 

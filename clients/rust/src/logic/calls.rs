@@ -52,7 +52,7 @@ pub(crate) fn checked_header(name: &str, text: &str) -> Result<(), Error> {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Write {
     pub(crate) values: Values,
     pub(crate) idempotency_key: String,

@@ -13,16 +13,17 @@ use super::calls::{Call, Calling, Next, Settings, Write, checked_header};
 use super::seen::{Answered, Seen, with_context};
 use super::steps::{Answer, Outcome, Request};
 use crate::error::{Error, ProblemKind};
-use crate::{Siblings, Values, WriteOptions, Written};
+use crate::{BinarySiblings, Siblings, Values, WriteOptions, Written};
 
 /// The status of a write that fewer nodes have on disk than were asked for.
-const NOT_ENOUGH: u16 = 202;
+pub(crate) const NOT_ENOUGH: u16 = 202;
 
 pub(crate) enum Turn<T> {
     Ask(Asked),
     Done(T),
 }
 
+#[derive(Clone)]
 pub(crate) struct Asked {
     call: Call,
     /// How long the node may wait for the context or for other nodes; `None` means the client's default.
@@ -33,6 +34,13 @@ pub(crate) struct Asked {
 impl Asked {
     fn new(call: Call) -> Self {
         Self { call, wait: None, must_wait: false }
+    }
+
+    fn write(mut call: Call, options: &WriteOptions) -> Self {
+        let acks = options.acks.map(|acks| ("acks", acks.text()));
+        let replaces = options.replaces.map(|replaces| ("replaces", replaces.text().to_owned()));
+        call.path = with_query(&call.path, acks.into_iter().chain(replaces));
+        Self { call, wait: options.wait, must_wait: options.acks.is_some() }
     }
 }
 
@@ -199,7 +207,8 @@ pub(crate) struct Set {
 }
 
 impl Set {
-    pub(crate) fn new(values: Values, options: WriteOptions) -> Self {
+    pub(crate) fn new(mut values: Values, options: WriteOptions) -> Self {
+        values.ttl = options.ttl.or(values.ttl);
         Self { values, options, written: None }
     }
 
@@ -208,14 +217,11 @@ impl Set {
             Some(key) => key.clone(),
             None => new_idempotency_key()?,
         };
-        let acks = self.options.acks.map(|acks| ("acks", acks.text()));
-        let replaces = self.options.replaces.map(|replaces| ("replaces", replaces.text().to_owned()));
-        let path = with_query("/set", acks.into_iter().chain(replaces));
         let headers = vec![("idempotency-key", idempotency_key.clone())];
-        let body = json!({ "values": &self.values }).to_string().into_bytes();
+        let body = self.values.body().to_string().into_bytes();
         let write = Some(Write { values: self.values.clone(), idempotency_key });
-        let call = Call { method: "PATCH", path, headers, body, wait: None, write };
-        Ok(Asked { call, wait: self.options.wait, must_wait: self.options.acks.is_some() })
+        let call = Call { method: "PATCH", path: "/set".to_owned(), headers, body, wait: None, write };
+        Ok(Asked::write(call, &self.options))
     }
 }
 
@@ -223,6 +229,10 @@ impl Set {
 struct Receipt {
     dot: String,
     durable_on: Vec<u32>,
+    #[serde(default, rename = "values")]
+    sums: BTreeMap<String, String>,
+    #[serde(default)]
+    missing: Vec<String>,
 }
 
 impl Errand for Set {
@@ -237,10 +247,15 @@ impl Errand for Set {
     }
 
     fn take(&mut self, answer: Answer) -> Result<(), Error> {
-        let Receipt { dot, durable_on } = parsed(&answer)?;
+        let Receipt { dot, durable_on, sums, missing } = parsed(&answer)?;
+        let sums = sums.into_iter().map(|(key, sum)| sum.parse().map(|sum| (key, sum)));
+        let sums = sums.collect::<Result<_, _>>().map_err(|error| Error::BadAnswer(format!("a sum: {error}")))?;
+        let expires_at = answer.header("causeway-expires").map(humantime::parse_rfc3339).transpose();
+        let expires_at = expires_at.map_err(|error| Error::BadAnswer(format!("the expiry: {error}")))?;
         let replayed = answer.header("idempotency-replayed") == Some("true");
         let enough = answer.status != NOT_ENOUGH;
-        self.written = Some(Written { values: self.values.clone(), dot, durable_on, enough, replayed });
+        self.written =
+            Some(Written { values: self.values.clone(), dot, durable_on, enough, replayed, sums, missing, expires_at });
         Ok(())
     }
 }
@@ -337,12 +352,13 @@ impl<M: FnMut(&Siblings) -> Result<Option<String>, E>, E: From<Error>> Errand fo
     }
 }
 
-/// Reads one page of a list, and the position of the next page.
-pub(crate) struct List<T> {
-    path: String,
-    page: Option<Page<T>>,
+/// Makes one call, and returns the status and the parsed body of its answer.
+pub(crate) struct Fetch<T> {
+    asked: Asked,
+    answer: Option<(u16, T)>,
 }
 
+/// One page of a list, and the position of the next page.
 #[derive(Deserialize)]
 pub(crate) struct Page<T> {
     pub(crate) keys: Vec<T>,
@@ -354,37 +370,59 @@ pub(crate) struct Key {
     pub(crate) key: String,
 }
 
-impl<T> List<T> {
-    pub(crate) fn new(path: &'static str, limit: u32, prefix: &str, after: Option<&str>) -> Self {
+#[derive(Deserialize)]
+pub(crate) struct DeletedBatch {
+    pub(crate) deleted: u64,
+    pub(crate) more: bool,
+}
+
+impl<T> Fetch<Page<T>> {
+    pub(crate) fn page(path: &'static str, limit: u32, prefix: &str, after: Option<&str>) -> Self {
         let prefix = Some(("prefix", prefix.to_owned())).filter(|(_, prefix)| !prefix.is_empty());
         let after = after.map(|after| ("after", after.to_owned()));
-        let limit = ("limit", limit.to_string());
-        Self { path: with_query(path, prefix.into_iter().chain(after).chain([limit])), page: None }
+        let path = with_query(path, prefix.into_iter().chain(after).chain([("limit", limit.to_string())]));
+        Self { asked: Asked::new(Call::get(path)), answer: None }
     }
 }
 
-impl<T: DeserializeOwned> Errand for List<T> {
-    type Output = Page<T>;
+impl Fetch<Page<BinarySiblings>> {
+    pub(crate) fn bytes(key: String) -> Self {
+        let mut asked = read_call(&[key], None);
+        asked.call.path.push_str("&values=base64");
+        Self { asked, answer: None }
+    }
+}
+
+impl Fetch<DeletedBatch> {
+    /// The route takes no idempotency key. A repeat after a lost answer deletes the next batch.
+    pub(crate) fn delete_prefix(prefix: &str, options: &WriteOptions) -> Self {
+        let path = with_query("/keys", [("prefix", prefix.to_owned())]);
+        let call = Call { method: "DELETE", write: Some(Write::default()), ..Call::get(path) };
+        Self { asked: Asked::write(call, options), answer: None }
+    }
+}
+
+impl<T: DeserializeOwned> Errand for Fetch<T> {
+    type Output = (u16, T);
     type Error = Error;
 
-    fn next(&mut self) -> Result<Turn<Page<T>>, Error> {
-        match self.page.take() {
-            Some(page) => Ok(Turn::Done(page)),
-            None => Ok(Turn::Ask(Asked::new(Call::get(self.path.clone())))),
-        }
+    fn next(&mut self) -> Result<Turn<Self::Output>, Error> {
+        Ok(self.answer.take().map_or_else(|| Turn::Ask(self.asked.clone()), Turn::Done))
     }
 
     fn take(&mut self, answer: Answer) -> Result<(), Error> {
-        self.page = Some(parsed(&answer)?);
+        self.answer = Some((answer.status, parsed(&answer)?));
         Ok(())
     }
 }
 
+/// Appends parameters to a path, which may already have some.
 pub(crate) fn with_query(path: &str, pairs: impl IntoIterator<Item = (&'static str, String)>) -> String {
     let mut url = Url::parse("http://node").expect("a constant URL is one");
     url.query_pairs_mut().extend_pairs(pairs);
+    let separator = if path.contains('?') { '&' } else { '?' };
     match url.query() {
-        Some(query) if !query.is_empty() => format!("{path}?{query}"),
+        Some(query) if !query.is_empty() => format!("{path}{separator}{query}"),
         _ => path.to_owned(),
     }
 }

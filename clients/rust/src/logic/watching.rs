@@ -35,9 +35,14 @@ pub(crate) enum Came {
     Piece(Option<Vec<u8>>),
 }
 
+pub(crate) enum WatchedKeys {
+    Prefix(String),
+    Key(String),
+}
+
 pub(crate) struct Watching {
     settings: Arc<Settings>,
-    prefix: String,
+    keys: WatchedKeys,
     id: Option<String>,
     /// The URL of the node that gave `id`. The client may not know this node.
     from: Option<String>,
@@ -63,11 +68,11 @@ struct Reading {
 }
 
 impl Watching {
-    pub(crate) fn new(settings: Arc<Settings>, prefix: String) -> Self {
+    pub(crate) fn new(settings: Arc<Settings>, keys: WatchedKeys) -> Self {
         let timeout = settings.timeout;
         Self {
             settings,
-            prefix,
+            keys,
             id: None,
             from: None,
             silence: Duration::from_secs(45),
@@ -169,9 +174,12 @@ impl Watching {
 
     fn request(&self, node: Node, now: Instant, deadline: Instant) -> Request {
         let is_from = self.from.as_deref().is_none_or(|from| from == self.settings.nodes.url(node));
-        let prefix = Some(("prefix", self.prefix.clone())).filter(|(_, prefix)| !prefix.is_empty());
+        let keys = match &self.keys {
+            WatchedKeys::Prefix(prefix) => (!prefix.is_empty()).then(|| ("prefix", prefix.clone())),
+            WatchedKeys::Key(key) => Some(("key", key.clone())),
+        };
         let after = self.id.clone().filter(|_| is_from).map(|id| ("after", id));
-        let mut call = Call::get(with_query("/watch", prefix.into_iter().chain(after)));
+        let mut call = Call::get(with_query("/watch", keys.into_iter().chain(after)));
         call.headers.push(("accept", "text/event-stream".to_owned()));
         call.request(&self.settings, node, now, deadline)
     }

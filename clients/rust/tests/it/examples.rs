@@ -2,11 +2,13 @@
 
 use std::process::{Output, Stdio};
 
+use causeway_client::{Client, Item};
+use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::nodes::{Cluster, built};
+use crate::nodes::{Cluster, built, until};
 
 fn example(name: &str, arguments: &[&str]) -> Command {
     let program = built().join("examples").join(name);
@@ -41,10 +43,62 @@ impl Following {
     }
 }
 
+/// Runs an example at all these nodes at once, and returns the lines, sorted.
+async fn run_at(name: &str, arguments: &[&str], nodes: &[&str]) -> Vec<String> {
+    let mut lines = join_all(nodes.iter().map(async |node| run(name, &[arguments, &[*node]].concat()).await)).await;
+    lines.sort();
+    lines
+}
+
+async fn items(node: &str, prefix: &str) -> Vec<Item> {
+    Client::new([node]).unwrap().session().items(prefix).try_collect().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_log_out_holds_against_renewals_and_other_sessions_live_on() {
+    assert!(include_str!("../../examples/session_store.rs").lines().count() <= 40);
+    let cluster = Cluster::connected().await;
+    let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
+    let pages = async |cookie: &str, nodes: &[&str]| run_at("session_store", &["page", cookie], nodes).await;
+    let users = ["ada", "grace", "alan"];
+    let mut cookies = Vec::new();
+    for (node, user) in users.into_iter().enumerate() {
+        cookies.push(run("session_store", &["login", user, all[node]]).await);
+        assert_eq!(pages(&cookies[node], &[all[(node + 1) % 3]]).await, [user]);
+    }
+    cluster.until_equal().await;
+    let before = items(here, "sessions/").await;
+    assert_eq!(before.len(), 3, "one key for each session");
+
+    cluster.cut_off(0);
+    for (cookie, user) in cookies.iter().zip(users) {
+        assert_eq!(pages(cookie, &all).await, [user; 3]);
+    }
+    let mut renewals = Vec::new();
+    for node in all {
+        let renewed = items(node, "sessions/").await;
+        assert!(before.iter().zip(&renewed).all(|(old, new)| old.expires_at < new.expires_at), "{renewed:?}");
+        renewals.extend(renewed);
+    }
+    run("session_store", &["logout", &cookies[0], here]).await;
+    assert_eq!(pages(&cookies[0], &[here]).await, ["logged out"]);
+    assert_eq!(pages(&cookies[0], &[there, far]).await, ["ada"; 2], "the other side renews after the log-out");
+
+    cluster.heal(0);
+    cluster.until_equal().await;
+    for node in all {
+        let left = items(node, "sessions/").await;
+        assert!(left.len() == 2 && left.iter().all(|session| renewals.contains(session)), "{left:?}");
+    }
+    for (cookie, expected) in cookies.iter().zip(["logged out", "grace", "alan"]) {
+        assert_eq!(pages(cookie, &all).await, [expected; 3]);
+    }
+}
+
 #[tokio::test]
 async fn a_cart_survives_a_partition() {
-    let cluster = Cluster::start().await;
-    let [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
+    let cluster = Cluster::connected().await;
+    let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     let cart = async |arguments: &[&str]| run("shopping_cart", arguments).await;
     assert_eq!(cart(&["show", here]).await, "nothing");
     cart(&["add", "tea", here, there, far]).await;
@@ -52,62 +106,70 @@ async fn a_cart_survives_a_partition() {
     cluster.until_equal().await;
     cluster.cut_off(0);
     // A removal covers what its side sees, not the milk that the other side adds.
-    cart(&["remove", "tea", here]).await;
-    cart(&["remove", "milk", here]).await;
-    assert_eq!(cart(&["add", "jam", here]).await, "jam");
-    cart(&["add", "bread", there]).await;
-    assert_eq!(cart(&["add", "milk", there]).await, "bread, milk, milk, tea");
+    assert_eq!(cart(&["remove", "tea", here]).await, "milk");
+    assert_eq!(cart(&["add", "milk", there]).await, "milk x2, tea");
+    assert_eq!(cart(&["clear", here]).await, "nothing");
+    run_at("shopping_cart", &["add", "jam"], &all.repeat(2)).await;
     cluster.heal(0);
     cluster.until_equal().await;
-    for node in [here, far] {
-        assert_eq!(cart(&["show", node]).await, "bread, jam, milk");
+    assert_eq!(run_at("shopping_cart", &["show"], &all).await, ["jam x6, milk"; 3]);
+    assert_eq!(cart(&["clear", far]).await, "nothing");
+}
+
+#[tokio::test]
+async fn presence_expires_and_a_report_wins_against_leaving() {
+    let cluster = Cluster::connected().await;
+    let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
+    let presence = async |arguments: &[&str]| run("presence", arguments).await;
+    assert_eq!(presence(&["who", far]).await, "nobody");
+    for name in ["ada", "alan", "grace"] {
+        run_at("presence", &["say", name, "3600"], &all).await;
     }
-    // The next change merges the siblings.
-    assert_eq!(cart(&["remove", "bread", far]).await, "jam, milk");
     cluster.until_equal().await;
-    assert_eq!(cart(&["show", there]).await, "jam, milk");
     cluster.cut_off(0);
-    let items: Vec<String> = (0..6).map(|number| format!("item {number}")).collect();
-    let add = async |(item, node): (&String, &str)| run("shopping_cart", &["add", item, node]).await;
-    join_all(items.iter().zip([here, there, far].repeat(2)).map(add)).await;
+    presence(&["say", "alan", "1", here]).await;
+    presence(&["say", "ada", "3600", here]).await;
+    presence(&["leave", "ada", there]).await;
+    assert_eq!(presence(&["who", there]).await, "alan, grace");
     cluster.heal(0);
     cluster.until_equal().await;
-    assert_eq!(cart(&["show", far]).await, format!("{}, jam, milk", items.join(", ")));
+    let is_gone = async || (run_at("presence", &["who"], &all).await == ["ada, grace"; 3]).then_some(());
+    until("the last report of alan expires", is_gone).await;
 }
 
 #[tokio::test]
-async fn what_is_no_cart_is_not_replaced() {
-    let cluster = Cluster::start().await;
-    let mut session = cluster.client().session();
-    session.set("carts/7", "tea").await.unwrap();
-    let added = example("shopping_cart", &["add", "milk", cluster.url(0)]).output().await.unwrap();
-    assert!(!added.status.success());
-    assert_eq!(session.read("carts/7").await.unwrap().value(), Some("tea"));
+async fn each_side_keeps_a_rate_limit_and_the_count_is_exact_afterwards() {
+    let cluster = Cluster::connected().await;
+    let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
+    // The window is nine years long, so that it does not end during the test.
+    let requests = async |nodes: &[&str]| run_at("rate_limit", &["ada", "5", "290000000"], nodes).await;
+    assert_eq!(requests(&all).await, ["allowed"; 3]);
+    cluster.until_equal().await;
+    cluster.cut_off(0);
+    for node in [here, there] {
+        assert_eq!(requests(&[node; 3]).await, ["allowed", "allowed", "denied"]);
+    }
+    cluster.heal(0);
+    cluster.until_equal().await;
+    let counter = items(far, "rates/").await.remove(0);
+    assert_eq!((counter.text(), counter.expires_at.is_some()), (Some("9"), true));
+    assert_eq!(requests(&all).await, ["denied"; 3]);
 }
 
 #[tokio::test]
-async fn presence_is_told() {
-    let cluster = Cluster::start().await;
-    let [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
-    let mut lines = Following::start("presence", &["follow", far]);
-    assert_eq!(lines.line().await, "there: nobody");
-    run("presence", &["say", "ada", here]).await;
-    assert_eq!(lines.line().await, "ada is there");
-    run("presence", &["say", "grace", there, far]).await;
-    assert_eq!(lines.line().await, "grace is there");
-    assert_eq!(run("presence", &["who", far]).await, "ada, grace");
+async fn the_stock_counts_the_sales_of_both_sides() {
+    let cluster = Cluster::connected().await;
+    let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
+    assert_eq!(run("stock", &["receive", "tea", "2", far]).await, "2");
     cluster.until_equal().await;
     cluster.cut_off(0);
-    run("presence", &["leave", "ada", there]).await;
-    assert_eq!(lines.line().await, "ada leaves");
-    // A person who reports on one side is present, whatever the other side says.
-    run("presence", &["say", "ada", here]).await;
+    for node in [here, there] {
+        assert_eq!(run_at("stock", &["sell", "tea"], &[node; 4]).await, ["sold", "sold", "sold out", "sold out"]);
+    }
     cluster.heal(0);
-    assert_eq!(lines.line().await, "ada is there");
-    assert_eq!(run("presence", &["who", far]).await, "ada, grace");
-    run("presence", &["leave", "ada", far]).await;
-    assert_eq!(lines.line().await, "ada leaves");
-    assert_eq!(run("presence", &["who", far]).await, "grace");
+    cluster.until_equal().await;
+    assert_eq!(run_at("stock", &["show", "tea"], &all).await, ["-2"; 3]);
+    assert_eq!(run("stock", &["receive", "tea", "10", here]).await, "8");
 }
 
 #[tokio::test]

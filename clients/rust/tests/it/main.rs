@@ -10,4 +10,5 @@ mod relay;
 mod sessions;
 #[cfg(feature = "rustls")]
 mod tls;
+mod values;
 mod watches;

@@ -80,6 +80,8 @@ impl Node {
             ("CAUSEWAY_PEERS", peers.join(",")),
             ("CAUSEWAY_DATA_DIR", directory.join(id.to_string()).display().to_string()),
             ("CAUSEWAY_MIN_FREE_BYTES", "0".to_owned()),
+            // Low enough that a test can exceed it with one prefix.
+            ("CAUSEWAY_MAX_ENTRIES", "1100".to_owned()),
         ];
         let log = directory.join(format!("{id}.log"));
         Self { port, url: format!("http://127.0.0.1:{port}"), log, environment, process: None }
@@ -171,6 +173,16 @@ impl Cluster {
             node.until_ready().await;
         }
         Self { nodes, links, _directory: directory }
+    }
+
+    /// Starts a cluster and waits until every node accepts bytes, expiries and counters. A node refuses them until it
+    /// has heard a peer.
+    pub(crate) async fn connected() -> Self {
+        let cluster = Self::start().await;
+        let mut session = cluster.client().session();
+        until("a node accepts a counter", async || session.add("connected", 1).await.ok()).await;
+        cluster.until_equal().await;
+        cluster
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {

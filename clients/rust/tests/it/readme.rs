@@ -32,7 +32,7 @@ fn its_code_stands_here() {
 
 #[tokio::test]
 async fn its_code_runs() -> Result<(), Box<dyn StdError>> {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::connected().await;
     let client = Client::new(cluster.urls())?;
     let mut session = client.session();
     session.write(Values::new().set("greeting", "hello").delete("old"), WriteOptions::new()).await?; // all or none
@@ -48,6 +48,17 @@ async fn its_code_runs() -> Result<(), Box<dyn StdError>> {
     let options = WriteOptions::new().acks(Acks::Majority).wait(Duration::from_secs(5));
     let written = session.write(Values::new().set("order/7", "paid"), options).await?;
     println!("{} {:?}", written.enough, written.durable_on); // it is made in any case
+
+    let half_hour = Duration::from_secs(30 * 60);
+    session.write(Values::new().set("user/7/login", "ada"), WriteOptions::new().ttl(half_hour)).await?;
+    assert!(session.touch("user/7/login", half_hour).await?); // false if the key has no value
+    assert_eq!(session.add("user/7/visits", 1).await?, 1); // the sum at this node
+    session.set_bytes("user/7/photo", [0xff, 0xd8]).await?;
+    assert_eq!(session.read_bytes("user/7/photo").await?.value(), Some(&[0xff, 0xd8][..]));
+    for item in session.items("user/7/").try_collect::<Vec<_>>().await? {
+        println!("{} {:?} {:?} {}", item.key, item.text(), item.expires_at, item.counter);
+    }
+    assert_eq!(session.delete_prefix("user/7/").await?.keys, 3);
 
     if let Err(Error::OutcomeUnknown(lost)) = session.set("order/7", "shipped").await {
         session.write(lost.values, WriteOptions::new().idempotency_key(lost.idempotency_key)).await?;

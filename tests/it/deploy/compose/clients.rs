@@ -33,6 +33,9 @@ async fn keeps_every_item(cluster: &Cluster, program: &[&str]) {
         command.args(&program[1..]).args(arguments);
         String::from_utf8(tokio::task::block_in_place(|| succeed(&mut command)).stdout).unwrap().trim().to_owned()
     };
+    // A node refuses counters until it has heard a peer. It has heard one when this write is everywhere.
+    cart(&["remove", "tea", &here]);
+    cluster.until_equal().await;
     cart(&["add", "tea", &here, &there, &far]);
     assert_eq!(cart(&["add", "milk", &here]), "milk, tea");
     cluster.until_equal().await;
@@ -45,7 +48,6 @@ async fn keeps_every_item(cluster: &Cluster, program: &[&str]) {
     for node in [&here, &there, &far] {
         assert_eq!(cart(&["show", node]), "bread, jam, milk");
     }
-    // The next change of the cart settles the conflict.
     assert_eq!(cart(&["remove", "bread", &far]), "jam, milk");
     cluster.until_equal().await;
     assert_eq!(cart(&["show", &here]), "jam, milk");

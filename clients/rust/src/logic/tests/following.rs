@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Event;
-use crate::logic::watching::{Came, Step, Watching};
+use crate::logic::watching::{Came, Step, WatchedKeys, Watching};
 
 /// An action of the node that a watch asks.
 enum Says {
@@ -74,7 +74,7 @@ impl World {
     }
 
     fn watch(&self) -> Watching {
-        Watching::new(self.settings.clone(), "p/".to_owned())
+        Watching::new(self.settings.clone(), WatchedKeys::Prefix("p/".to_owned()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! How sessions read and merge siblings.
 
 use super::*;
-use crate::logic::errands::{Key, List, Merged, Update};
+use crate::logic::errands::{Fetch, Key, Merged, Page, Update};
 
 fn joined(siblings: &crate::Siblings) -> Result<Option<String>, Error> {
     Ok(Some(siblings.values().collect::<Vec<_>>().join("+")))
@@ -79,8 +79,8 @@ fn keys_that_do_not_fit_into_one_answer_are_asked_for_again() {
 fn lists_are_asked_for_as_forms_are() {
     let mut world = World::new();
     let body = r#"{"keys":[{"key":"a b&/1","siblings":1}],"context":"c","next":null}"#;
-    let list = List::<Key>::new("/keys", 1000, "a b&", Some("ä+"));
-    let page =
+    let list = Fetch::<Page<Key>>::page("/keys", 1000, "a b&", Some("ä+"));
+    let (_, page) =
         world.run(&mut Seen::default(), list, None, |_| Ok(answer(200, &[("causal-context", "c")], body))).unwrap();
     assert_eq!((page.keys[0].key.as_str(), page.next), ("a b&/1", None));
     assert_eq!(world.requests[0].url, format!("{A}/keys?prefix=a+b%26&after=%C3%A4%2B&limit=1000"));

@@ -227,3 +227,17 @@ fn settings_that_can_not_be_are_refused() {
     let mut world = World::new();
     assert!(matches!(world.write(&mut seen("a\r\nb"), vec![]), Err(Error::Unusable(_))));
 }
+
+#[test]
+fn a_write_that_an_older_member_prevents_is_not_retried() {
+    let refusal = no("not-supported-yet", 409, &json!({"node": 2}));
+    let error = World::new().write(&mut Seen::default(), vec![refusal]).unwrap_err();
+    assert_eq!(error.kind(), Some(ProblemKind::NotSupportedYet));
+}
+
+#[test]
+fn a_write_of_text_has_no_field_that_older_nodes_refuse() {
+    let values = Values::new().set("a", "1").set_bytes("b", "2").add("c", 1).delete("c");
+    assert_eq!(values.body(), json!({"values": {"a": "1", "b": "2", "c": null}}));
+    assert_eq!(json!(values), values.body()["values"]);
+}

@@ -1,0 +1,107 @@
+//! Bytes, expiries, counters and prefixes.
+
+use std::time::Duration;
+
+use causeway_client::{Acks, Client, Error, Event, Item, ProblemKind, Values, WriteOptions};
+use futures_util::{StreamExt, TryStreamExt};
+
+use crate::nodes::{Cluster, until};
+use crate::relay::Relay;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const BYTES: &[u8] = b"\xff\x00\xfe";
+
+#[tokio::test]
+async fn one_write_has_every_kind_of_change() {
+    let cluster = Cluster::connected().await;
+    let mut session = cluster.client().session();
+    session.set("k/text", "é").await.unwrap();
+    session.add("k/sum", i64::MAX).await.unwrap();
+    let values = Values::new().set_bytes("k/bytes", BYTES).add("k/sum", 1).touch("k/text").touch("k/none");
+    let written = session.write(values, WriteOptions::new().ttl(HOUR)).await.unwrap();
+    assert_eq!((written.sums["k/sum"], written.missing), (1 << 63, vec!["k/none".to_owned()]));
+
+    let items: Vec<Item> = session.items("k/").try_collect().await.unwrap();
+    let shown: Vec<_> = items.iter().map(|item| (item.value.as_slice(), item.counter)).collect();
+    assert_eq!(shown, [(BYTES, false), (b"9223372036854775808", true), ("é".as_bytes(), false)]);
+    assert!(written.expires_at.is_some() && items.iter().all(|item| item.expires_at == written.expires_at));
+    let sum = session.read("k/sum").await.unwrap().siblings.remove(0);
+    assert_eq!((sum.counter, sum.expires_at), (true, written.expires_at));
+    assert_eq!(session.add("k/text", 1).await.unwrap_err().kind(), Some(ProblemKind::NotACounter));
+
+    let merged = session.update("k/bytes", |_| "text".to_owned()).await;
+    assert!(matches!(merged, Err(Error::SiblingsLeftOut { left_out: 1, .. })), "{merged:?}");
+    assert_eq!(session.read_bytes("k/bytes").await.unwrap().value(), Some(BYTES));
+    assert_eq!(session.read_bytes("k/none").await.unwrap().value(), None);
+
+    assert!(session.touch("k/text", None).await.unwrap());
+    assert_eq!(session.read("k/text").await.unwrap().siblings[0].expires_at, None);
+    assert_eq!(session.touch("k/text", Duration::ZERO).await.unwrap_err().kind(), Some(ProblemKind::BadRequest));
+    session.touch("k/text", Duration::from_millis(1)).await.unwrap();
+    until("the value expires", async || session.read("k/text").await.unwrap().is_empty().then_some(())).await;
+    assert!(!session.touch("k/text", HOUR).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_watch_of_one_key_tells_bytes_from_deletes() {
+    let cluster = Cluster::connected().await;
+    let mut session = cluster.client().session();
+    let mut watch = cluster.client().watch_key("k");
+    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
+    session.set("k2", "another key").await.unwrap();
+    session.set_bytes("k", BYTES).await.unwrap();
+    session.touch("k", HOUR).await.unwrap();
+    session.delete("k").await.unwrap();
+    let added = session.write(Values::new().add("k", -2), WriteOptions::new().ttl(HOUR)).await.unwrap();
+    for expected in [(Some(BYTES), false, None), (None, false, None), (Some(b"-2"), true, added.expires_at)] {
+        let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("no change") };
+        let entry = &change.entries[0];
+        assert_eq!((entry.bytes(), entry.counter, entry.expires_at), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_prefix_of_several_pages_is_listed_and_deleted() {
+    let cluster = Cluster::start().await;
+    let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
+    let mut session = client.session();
+    for part in ["a/1", "a/2", "b/1", "b/2"] {
+        let values = (0..600).map(|key| (format!("{part}/{key}"), Some(String::new()))).collect();
+        session.write(values, WriteOptions::new()).await.unwrap();
+    }
+    assert_eq!(session.items("a/").try_collect::<Vec<_>>().await.unwrap().len(), 1200);
+    client.session().set("a/unseen", "stays").await.unwrap();
+    assert_eq!(session.delete_prefix("a/").await.unwrap().keys, 1200);
+
+    cluster.cut_off(0);
+    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_millis(10));
+    let deleted = client.session().delete_prefix_with("b/", all).await.unwrap();
+    assert_eq!((deleted.keys, deleted.enough), (1200, false));
+    assert_eq!(session.delete_prefix("").await.unwrap_err().kind(), Some(ProblemKind::BadRequest));
+    assert_eq!(session.keys("").try_collect::<Vec<_>>().await.unwrap(), ["a/unseen"]);
+}
+
+#[tokio::test]
+async fn an_add_whose_answer_is_lost_counts_once() {
+    let mut cluster = Cluster::connected().await;
+    let relay = Relay::to(cluster.nodes[0].port).await;
+    // Node 1 does not get the add, so it would not recognize the idempotency key.
+    cluster.cut_off(0);
+    relay.lose_answers(true);
+    let mut session =
+        Client::new([&relay.url(), cluster.url(1)]).unwrap().session().with_timeout(Duration::from_secs(2));
+    let outcome = session.write(Values::new().add("k", 5), WriteOptions::new().ttl(HOUR)).await;
+    let Err(Error::OutcomeUnknown(lost)) = outcome else { panic!("{outcome:?}") };
+    let mut reader = cluster.client().session();
+    until("node 0 has the add", async || reader.read("k").await.unwrap().value().map(drop)).await;
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start().await;
+    relay.lose_answers(false);
+    let options = WriteOptions::new().idempotency_key(lost.idempotency_key);
+    let written = Client::new([lost.node]).unwrap().session().write(lost.values, options).await.unwrap();
+    assert_eq!((written.replayed, written.sums["k"]), (true, 5));
+    cluster.heal(0);
+    cluster.until_equal().await;
+    assert_eq!(reader.read("k").await.unwrap().value(), Some("5"));
+}
