@@ -1,8 +1,7 @@
 //! `causeway get`: prints the value of a key.
 
-use causeway_client::{RawRequest, Sibling, Siblings};
+use causeway_client::{BinarySibling, BinarySiblings, RawRequest};
 use clap::Args;
-use humantime::format_rfc3339_millis;
 
 use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY};
@@ -15,7 +14,7 @@ use super::session::SavedSession;
 pub struct GetArgs {
     /// The key
     key: String,
-    /// Prints all siblings in a table; the first one is the value that a plain read returns
+    /// Prints all siblings in a table, with their expiry and kind; the first one is the value that a plain read returns
     #[arg(long)]
     all: bool,
     /// If the key has several siblings, prints the one with the latest clock reading, which is the same on every node
@@ -24,6 +23,9 @@ pub struct GetArgs {
     /// Prints all siblings in the node's JSON
     #[arg(long, conflicts_with_all = ["all", "newest"])]
     json: bool,
+    /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
+    #[arg(long, requires = "json", conflicts_with_all = ["all", "newest"])]
+    base64: bool,
     #[command(flatten)]
     session: SavedSession,
     #[command(flatten)]
@@ -41,7 +43,8 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
         return Err(CommandError::Usage(EMPTY_KEY.to_owned()));
     }
     let request = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
-    let answer = client.send(&get.session.apply(request)?).await?;
+    let request = request.query("values", get.base64.then_some("base64"));
+    let answer = client.read(&get.session.apply(request)?, get.all).await?;
     if answer.status() == 404 && answer.header("causeway-siblings") == Some("0") {
         get.session.save(&answer)?;
         return Err(CommandError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
@@ -54,6 +57,9 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
     if get.json || (output::is_terminal() && answer.body().last() != Some(&b'\n')) {
         output::bytes(b"\n")?;
     }
+    if let Some(expiry) = answer.header("causeway-expires") {
+        output::progress(format_args!("the value expires at {expiry}"));
+    }
     match answer.header("causeway-siblings") {
         Some(count) if !get.json && count != "1" => {
             output::note(format_args!("the key has {count} siblings; --all shows all of them"));
@@ -63,11 +69,11 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
     Ok(())
 }
 
-fn table(answer: Siblings) -> Result<(), CommandError> {
-    let mut table = Table::new(&["WRITTEN AT", "DOT", "ARRIVAL", "VALUE"]);
-    for Sibling { value, dot, written_at, arrival, .. } in answer.siblings {
-        let written_at = format_rfc3339_millis(written_at).to_string();
-        table.row(vec![written_at.into(), dot.into(), arrival.to_string().into(), output::shown(&value).into()]);
+fn table(answer: BinarySiblings) -> Result<(), CommandError> {
+    let mut table = Table::new(&["WRITTEN AT", "DOT", "ARRIVAL", "EXPIRES AT", "KIND", "VALUE"]);
+    for BinarySibling { value, dot, written_at, arrival, counter, expires_at, .. } in answer.siblings {
+        let write = vec![output::time(written_at).into(), dot.into(), arrival.to_string().into()];
+        table.row([write, output::value_cells(&value, counter, expires_at)].concat());
     }
     output::line(table)?;
     if answer.left_out > 0 {

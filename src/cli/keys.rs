@@ -1,11 +1,11 @@
 //! `causeway keys` and `causeway conflicts`: lists all keys, or those with several values.
 
-use causeway_client::{RawRequest, Sibling, Siblings};
+use causeway_client::{BinarySibling, BinarySiblings, Item, RawRequest};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::NodeClient;
+use super::client::{NodeClient, check_status, parse};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
@@ -13,9 +13,28 @@ use super::output::{self, Table};
 /// How many keys a page has: the most that a node allows.
 const PAGE: &str = "1000";
 
-/// The arguments of `causeway keys` and `causeway conflicts`.
+/// The arguments of `causeway keys`.
 #[derive(Clone, Debug, Args)]
-pub struct KeysArgs {
+pub struct ListArgs {
+    /// Prints a table with the value, kind and expiry of each key; with --json, long values are not cut
+    #[arg(long)]
+    values: bool,
+    #[command(flatten)]
+    keys: KeysArgs,
+}
+
+/// The arguments of `causeway conflicts`.
+#[derive(Clone, Debug, Args)]
+pub struct ConflictsArgs {
+    /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
+    #[arg(long, requires = "json")]
+    base64: bool,
+    #[command(flatten)]
+    keys: KeysArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+struct KeysArgs {
     /// Lists only keys that begin with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
@@ -32,43 +51,64 @@ struct KeysAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn list(keys: &KeysArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
-    pages(keys, "/keys", own, |page| {
-        let names = page.iter().filter_map(|key| key["key"].as_str());
-        names.map(output::escaped).try_for_each(output::line)
-    })
-    .await
+pub(super) async fn list(list: &ListArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+    let request = RawRequest::get("/keys").query("values", list.values.then_some("true"));
+    pages(&list.keys, request, false, own, if list.values { show_items } else { show_names }).await
 }
 
-pub(super) async fn conflicts(keys: &KeysArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
-    pages(keys, "/conflicts", own, |page| {
-        let mut table = Table::new(&["KEY", "WRITTEN AT", "DOT", "VALUE"]);
-        for key in page {
-            let Siblings { key, siblings, .. } = Siblings::deserialize(key).map_err(CommandError::bad_json)?;
-            for Sibling { value, dot, written_at, .. } in siblings {
-                let time = humantime::format_rfc3339_millis(written_at).to_string();
-                table.row(vec![output::shown(&key).into(), time.into(), dot.into(), output::shown(&value).into()]);
-            }
+pub(super) async fn conflicts(conflicts: &ConflictsArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+    let request = RawRequest::get("/conflicts").query("values", conflicts.base64.then_some("base64"));
+    pages(&conflicts.keys, request, !conflicts.keys.json, own, show_conflicts).await
+}
+
+fn show_names(page: &[Value]) -> Result<(), CommandError> {
+    page.iter().filter_map(|key| key["key"].as_str()).map(output::escaped).try_for_each(output::line)
+}
+
+fn show_items(page: &[Value]) -> Result<(), CommandError> {
+    let mut table = Table::new(&["KEY", "SIBLINGS", "EXPIRES AT", "KIND", "VALUE"]);
+    for item in page {
+        let item = Item::deserialize(item).map_err(CommandError::bad_json)?;
+        let key = vec![output::shown(&item.key).into(), item.siblings.to_string().into()];
+        table.row([key, output::value_cells(&item.value, item.counter, item.expires_at)].concat());
+    }
+    output::line(table)
+}
+
+fn show_conflicts(page: &[Value]) -> Result<(), CommandError> {
+    let mut table = Table::new(&["KEY", "WRITTEN AT", "DOT", "EXPIRES AT", "KIND", "VALUE"]);
+    for conflict in page {
+        let conflict = BinarySiblings::deserialize(conflict).map_err(CommandError::bad_json)?;
+        let key = output::shown(&conflict.key);
+        for BinarySibling { value, dot, written_at, counter, expires_at, .. } in conflict.siblings {
+            let write = vec![key.clone().into(), output::time(written_at).into(), dot.into()];
+            table.row([write, output::value_cells(&value, counter, expires_at)].concat());
         }
-        if page.is_empty() { Ok(()) } else { output::line(table) }
-    })
-    .await
+        if conflict.left_out > 0 {
+            output::note(format_args!("{} more siblings of '{key}' did not fit into the answer", conflict.left_out));
+        }
+    }
+    output::line(table)
 }
 
 /// Requests and shows all pages, one after the other. Each page is from a different instant.
 async fn pages(
     keys: &KeysArgs,
-    path: &'static str,
+    request: RawRequest,
+    binary: bool,
     own: NodeLookup<'_>,
     show: impl Fn(&[Value]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let client = NodeClient::new(&keys.nodes, own)?;
     let mut after: Option<String> = None;
     loop {
-        let request = RawRequest::get(path).query("prefix", &*keys.prefix).query("limit", PAGE);
-        let page: KeysAnswer = client.fetch(&request.query("after", after.as_deref())).await?;
+        let request = request.clone().query("prefix", &*keys.prefix).query("limit", PAGE);
+        let answer = client.read(&request.query("after", after.as_deref()), binary).await?;
+        check_status(&answer, None)?;
+        let page: KeysAnswer = parse(&answer)?;
         match keys.json {
             true => page.keys.iter().try_for_each(output::line)?,
+            false if page.keys.is_empty() => {}
             false => show(&page.keys)?,
         }
         after = page.next;

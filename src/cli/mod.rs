@@ -5,9 +5,11 @@
 //! standard output. An error is one sentence on standard error and an exit code (`docs/cli.md`). This module must
 //! not import the node or its servers.
 
+mod add;
 mod backup;
 mod client;
 mod completions;
+mod delete;
 mod drain;
 mod failure;
 mod get;
@@ -22,8 +24,10 @@ mod session;
 mod set;
 mod status;
 mod token;
+mod touch;
 mod verify;
 mod watch;
+mod write;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -44,6 +48,10 @@ Examples:
   causeway 0 8000 8000               one node
   causeway 0 8000 '8000,8001' &      two nodes on this machine
   causeway 1 8001 '8000,8001' &";
+
+const WRITE_EXIT_CODES: &str = "\
+Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, 3 no answer (the message \
+says if the write may have been made) or a refusal";
 
 /// A replicated key-value store that never refuses a write.
 #[derive(Debug, Parser)]
@@ -83,20 +91,34 @@ pub enum CliCommand {
     /// Writes and deletes keys, all or none
     ///
     /// Prints the write's dot, which is its name on every node.
-    #[command(
-        after_help = "Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, \
-                      3 no answer (the message says if the write may have been made) or a refusal"
-    )]
+    #[command(after_help = WRITE_EXIT_CODES)]
     Set(set::SetArgs),
+    /// Gives keys another time to live, without writing their values
+    ///
+    /// A touch never undoes a write or a delete at another node. Prints the write's dot.
+    #[command(after_help = "Exit codes: 0 touched, 1 a key has no value (the others are touched) or too few nodes \
+                      acknowledged, 2 wrong command line, 3 no answer or a refusal")]
+    Touch(touch::TouchArgs),
+    /// Adds to a counter
+    ///
+    /// A counter starts at 0. Prints the sum, as far as the node knows the adds of other nodes.
+    #[command(after_help = WRITE_EXIT_CODES)]
+    Add(add::AddArgs),
+    /// Deletes keys, or all keys with a prefix
+    ///
+    /// Deletes the named keys in one write, and prints its dot. A prefix may take several writes; the command then
+    /// prints the number of keys.
+    #[command(after_help = WRITE_EXIT_CODES)]
+    Delete(delete::DeleteArgs),
     /// Lists keys, one per line
     ///
     /// The keys are sorted by their bytes. The command reads them page by page: if a key is written meanwhile, only
     /// later pages show the change.
     #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
-    Keys(keys::KeysArgs),
+    Keys(keys::ListArgs),
     /// Lists the keys that have several values, with these values
     #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
-    Conflicts(keys::KeysArgs),
+    Conflicts(keys::ConflictsArgs),
     /// Shows which nodes have a write, and why the others lack it
     #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer, a refusal or no such write")]
     Receipt(receipt::ReceiptArgs),
@@ -199,6 +221,9 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), Comman
     match command {
         CliCommand::Get(get) => get::run(get, own).await,
         CliCommand::Set(set) => set::run(set, own).await,
+        CliCommand::Touch(touch) => touch::run(touch, own).await,
+        CliCommand::Add(add) => add::run(add, own).await,
+        CliCommand::Delete(delete) => delete::run(delete, own).await,
         CliCommand::Keys(keys) => keys::list(keys, own).await,
         CliCommand::Conflicts(keys) => keys::conflicts(keys, own).await,
         CliCommand::Receipt(receipt) => receipt::run(receipt, own).await,
@@ -278,9 +303,9 @@ Exit codes of a node:
 
 Exit codes of commands:
   0  done
-  1  done, and the answer is no: no such key (get), too few acknowledgements in time (set), the nodes differ (verify)
-     or disagree (members), the others lack something (drain), the file is damaged (backup, restore), not ready
-     (healthcheck)
+  1  done, and the answer is no: no such key (get, touch), too few acknowledgements in time (writes), the nodes differ
+     (verify) or disagree (members), the others lack something (drain), the file is damaged (backup, restore), not
+     ready (healthcheck)
   2  the command line or the configuration is wrong
   3  could not be done: no answer, or the node refused",
     );

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
+use std::time::SystemTime;
 
 use anstyle::{AnsiColor, Style};
 
@@ -61,6 +62,29 @@ pub(super) fn shown(text: &str) -> String {
         Some((end, _)) => escaped(&text[..end]) + "…",
         None => escaped(text),
     }
+}
+
+/// Like [`shown`], for a value that need not be text. Such a value has `\xNN` for bytes that are not printable ASCII.
+pub(super) fn shown_bytes(value: &[u8]) -> String {
+    match str::from_utf8(value) {
+        Ok(text) => shown(text),
+        Err(_) => shown(&value[..value.len().min(MAX_SHOWN + 1)].escape_ascii().to_string()),
+    }
+}
+
+/// Returns the kind of a value, unless it is plain text.
+pub(super) fn kind(value: &[u8], is_counter: bool) -> Option<&'static str> {
+    if is_counter { Some("counter") } else { str::from_utf8(value).is_err().then_some("bytes") }
+}
+
+/// Returns the cells for the columns `EXPIRES AT`, `KIND` and `VALUE`.
+pub(super) fn value_cells(value: &[u8], is_counter: bool, expires_at: Option<SystemTime>) -> Vec<Cell> {
+    let expiry = expires_at.map_or("never".to_owned(), time);
+    vec![expiry.into(), kind(value, is_counter).unwrap_or("text").into(), shown_bytes(value).into()]
+}
+
+pub(super) fn time(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(time).to_string()
 }
 
 /// Returns the whole text with control characters escaped, including line ends.

@@ -15,6 +15,9 @@ use super::output;
 pub struct WatchArgs {
     /// Prints only changes of keys that begin with this prefix
     prefix: Option<String>,
+    /// Prints only changes of exactly this key
+    #[arg(long, conflicts_with = "prefix")]
+    key: Option<String>,
     /// Starts after this cursor, which must be from the same node [default: now]
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -41,7 +44,7 @@ pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), Co
 
 /// Prints changes until there is an error or the output is closed. Connects again if the connection is lost.
 async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<String>) -> Result<(), CommandError> {
-    let request = RawRequest::get("/watch").query("prefix", watch.prefix.as_deref());
+    let request = RawRequest::get("/watch").query("prefix", watch.prefix.as_deref()).query("key", watch.key.as_deref());
     let mut events = client.stream(&request.clone().query("after", cursor.as_deref()), EVENTS).await?;
     // A cursor is valid at one node only, so the command stays with the first node that answered.
     let node = events.node.clone();
@@ -86,12 +89,17 @@ async fn print(
 
 /// Returns one line for each key of a change.
 fn lines(Change { dot, written_at, entries, .. }: &Change) -> String {
-    let time = humantime::format_rfc3339_millis(*written_at);
-    let line = |Entry { key, value, .. }: &Entry| match value {
-        Some(value) => format!("{time}  {dot}  {} = {}", output::shown(key), output::shown(value)),
-        None => format!("{time}  {dot}  {} deleted", output::shown(key)),
-    };
-    entries.iter().map(line).collect::<Vec<_>>().join("\n")
+    let time = output::time(*written_at);
+    entries.iter().map(|entry| format!("{time}  {dot}  {}", describe(entry))).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the change of one key. Kind and expiry stand before the `=`, where no value can imitate them.
+fn describe(entry: &Entry) -> String {
+    let key = output::shown(&entry.key);
+    let Some(value) = entry.bytes() else { return format!("{key} deleted") };
+    let kind = output::kind(value, entry.counter).map(|kind| format!(" ({kind})")).unwrap_or_default();
+    let expiry = entry.expires_at.map(|at| format!(" (expires {})", output::time(at))).unwrap_or_default();
+    format!("{key}{kind}{expiry} = {}", output::shown_bytes(value))
 }
 
 fn parsed<'a, T: Deserialize<'a>>(data: &'a str) -> Result<T, CommandError> {

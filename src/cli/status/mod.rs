@@ -1,5 +1,6 @@
 //! `causeway status`: shows the whole cluster as one node knows it.
 
+mod clock;
 mod view;
 
 use causeway_client::{RawRequest, RawResponse};
@@ -8,7 +9,8 @@ use clap::Args;
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
-use super::output;
+use super::output::{self, BAD};
+use clock::StatusClock;
 use view::StatusAnswer;
 pub(super) use view::age;
 
@@ -37,7 +39,17 @@ pub(super) async fn run(status: &StatusArgs, own: NodeLookup<'_>) -> Result<(), 
     let cluster: StatusAnswer = parse(&answer)?;
     match status.json {
         true => output::raw_line(answer.body()),
-        false => output::line(cluster),
+        false => output::line(report(&client.only(&answer.node), &cluster).await),
+    }
+}
+
+/// Returns the tables, and a warning if the clock of the asked node is wrong.
+async fn report(client: &NodeClient, cluster: &StatusAnswer) -> String {
+    // An older node does not report its clock.
+    let clock: Option<StatusClock> = client.fetch(&RawRequest::get("/status")).await.ok();
+    match clock.and_then(|clock| clock.warning()) {
+        Some(warning) => format!("{cluster}\n\n{BAD}{warning}{BAD:#}"),
+        None => cluster.to_string(),
     }
 }
 
@@ -46,7 +58,7 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CommandEr
     let mut events = client.stream(&request, EVENTS).await?;
     loop {
         let node = events.node.clone();
-        show(status, events).await?;
+        show(status, &client.only(&node), events).await?;
         output::note(format_args!("{node}: the connection was lost; trying again"));
         // Ask the last node first, then the others: each of them knows the whole cluster.
         let mut client = client.clone();
@@ -55,7 +67,7 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CommandEr
     }
 }
 
-async fn show(status: &StatusArgs, mut events: RawResponse) -> Result<(), CommandError> {
+async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse) -> Result<(), CommandError> {
     while let Ok(Some(event)) = events.event().await {
         if event.name != "cluster" {
             continue;
@@ -65,10 +77,11 @@ async fn show(status: &StatusArgs, mut events: RawResponse) -> Result<(), Comman
             continue;
         }
         let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CommandError::bad_json)?;
+        let report = report(client, &cluster).await;
         if output::is_terminal() {
             output::bytes(CLEAR)?;
         }
-        output::line(format_args!("{cluster}\n"))?;
+        output::line(format_args!("{report}\n"))?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod follow;
 mod secret;
+mod values;
 mod verify;
 
 use std::io::{BufRead, BufReader, Write};
@@ -302,8 +303,6 @@ fn a_wrong_command_line_is_told_before_anything_is_asked() {
         let run = run(arguments);
         assert_eq!((run.code, &*run.out), (Some(2), ""), "{arguments:?}: {run:?}");
     }
-    let run = run_with(&["set", "key", "-"], b"\xff");
-    assert!(run.failed(2).contains("not UTF-8"));
 }
 
 #[test]

@@ -21,12 +21,12 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn restore(file: &Path, to: &Path, node: u32) -> Run {
+pub(super) fn restore(file: &Path, to: &Path, node: u32) -> Run {
     run(&["restore", text(file), "--data-dir", text(to), "--node-id", &node.to_string()])
 }
 
 /// A node without peers on this data directory.
-async fn on(directory: &TempDir, data: &Path, node: u32) -> (Process, u16) {
+pub(super) async fn on(directory: &TempDir, data: &Path, node: u32) -> (Process, u16) {
     let [port] = free_ports();
     let launch = Launch::by_environment(directory.path(), node, port, &[(node, port)]);
     (launch.with("CAUSEWAY_DATA_DIR", text(data)).start_ready().await, port)

@@ -14,13 +14,13 @@ use crate::support::process::{Launch, causeway};
 use crate::support::{free_ports, until};
 
 /// A running command, which is killed when dropped.
-struct Following {
+pub(super) struct Following {
     child: Child,
     lines: Arc<Mutex<Vec<String>>>,
 }
 
 impl Following {
-    fn start(port: u16, arguments: &[&str]) -> Self {
+    pub(super) fn start(port: u16, arguments: &[&str]) -> Self {
         let mut command = causeway();
         command.args(arguments).args(["--node", &port.to_string()]);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -35,12 +35,12 @@ impl Following {
         Self { child, lines }
     }
 
-    fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Waits until the lines printed so far are as wanted.
-    async fn until(&self, wanted: impl Fn(&[String]) -> bool) {
+    pub(super) async fn until(&self, wanted: impl Fn(&[String]) -> bool) {
         let holds = async || wanted(&self.lines()).then_some(());
         until(holds, async || format!("not what was wanted:\n{}", self.lines().join("\n"))).await;
     }
@@ -54,7 +54,7 @@ impl Drop for Following {
 }
 
 /// The fields of a table's rows. The table's heading starts with `head`.
-fn rows(text: &str, head: &str) -> Vec<Vec<String>> {
+pub(super) fn rows(text: &str, head: &str) -> Vec<Vec<String>> {
     let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(1).take_while(|line| !line.is_empty());
     let fields = |row: &str| {
         row.split("  ").map(|field| field.trim().to_owned()).filter(|field| !field.is_empty()).collect::<Vec<_>>()

@@ -1,0 +1,76 @@
+//! `causeway delete`: deletes keys, or all keys with a prefix.
+
+use causeway_client::RawRequest;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::client::{NodeClient, parse};
+use super::failure::CommandError;
+use super::nodes::NodeLookup;
+use super::output::{self, counted};
+use super::write::{ReplacesArg, WriteArgs, check_acks, check_keys, set_request};
+
+/// The arguments of `causeway delete`.
+#[derive(Clone, Debug, Args)]
+pub struct DeleteArgs {
+    /// One or more keys
+    #[arg(value_name = "KEY", required_unless_present = "prefix")]
+    keys: Vec<String>,
+    /// Deletes all keys that begin with this prefix
+    #[arg(long, conflicts_with_all = ["keys", "idempotency_key"])]
+    prefix: Option<String>,
+    #[command(flatten)]
+    replaces: ReplacesArg,
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+#[derive(Deserialize)]
+struct DeleteBatchAnswer {
+    deleted: u64,
+    more: bool,
+}
+
+pub(super) async fn run(delete: &DeleteArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+    let DeleteArgs { keys, prefix, replaces, write } = delete;
+    let client = NodeClient::new(&write.nodes, own)?;
+    match prefix.as_deref() {
+        Some("") => Err(CommandError::Usage("an empty prefix would delete every key; name a longer one".to_owned())),
+        Some(prefix) => {
+            let request = RawRequest::delete("/keys").query("prefix", prefix);
+            delete_batches(write, &client, &replaces.apply(request, &write.session)?).await
+        }
+        None => {
+            check_keys(keys)?;
+            let values: Value = keys.iter().map(|key| (key, Value::Null)).collect();
+            let request = set_request(json!({ "values": values }), None);
+            write.set(&client, replaces.apply(request, &write.session)?).await.map(drop)
+        }
+    }
+}
+
+/// Repeats the request until the node has no more keys to delete.
+async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawRequest) -> Result<(), CommandError> {
+    let (mut total, mut acknowledged, mut answers) = (0, Ok(()), Vec::new());
+    loop {
+        let answer = write.send(client, request.clone(), "run the command again to delete the rest").await;
+        if answer.is_err() && total > 0 {
+            output::note(format_args!("deleted {} before the error", counted(total, "key")));
+        }
+        let answer = answer?;
+        let DeleteBatchAnswer { deleted, more } = parse(&answer)?;
+        total += deleted;
+        acknowledged = acknowledged.and(check_acks(&answer));
+        // Printed at the end, so that a closed output does not stop the deletes.
+        answers.extend(answer.body().iter().chain(b"\n"));
+        if !more {
+            break;
+        }
+    }
+    match write.json {
+        true => output::bytes(&answers)?,
+        false => output::line(format_args!("deleted {}", counted(total, "key")))?,
+    }
+    acknowledged
+}
