@@ -92,27 +92,51 @@ function path(base, parameters) {
 }
 
 export const cluster = () => fetchJson("/cluster", {}, SHORT_TIMEOUT_MS);
+export const status = () => fetchJson("/status", {}, SHORT_TIMEOUT_MS);
 export const latency = () => fetchJson("/latency");
 export const pending = (peer) => fetchJson(path("/pending", { peer }));
 export const receipt = (dot) => fetchJson(`/writes/${encodeURIComponent(dot)}`);
-export const conflicts = (parameters) => fetchJson(path("/conflicts", parameters));
 export const keys = (parameters) => fetchJson(path("/keys", parameters));
 export const watchPath = (parameters) => path("/watch", parameters);
 
+/** Refuses invalid UTF-8, and keeps a byte order mark. */
+const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+function textOf(base64) {
+  const binary = atob(base64);
+  try {
+    return utf8.decode(new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index)));
+  } catch {
+    return null;
+  }
+}
+
+/** Gives each sibling of a key its `value`: the text, or null if its bytes are not text. */
+function decoded(found) {
+  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: textOf(sibling.base64) })) };
+}
+
+export async function conflicts(parameters) {
+  const page = await fetchJson(path("/conflicts", { ...parameters, values: "base64" }));
+  return { ...page, keys: page.keys.map(decoded) };
+}
+
 /** Returns all siblings of a key, possibly none, and the causal context. */
 export async function read(key) {
-  const answer = await fetchJson("/read?resolve=all", {
+  const answer = await fetchJson("/read?resolve=all&values=base64", {
     method: "POST",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ keys: [key] }),
   });
-  return { ...answer.keys[0], context: answer.context };
+  return { ...decoded(answer.keys[0]), context: answer.context };
 }
 
-/** Writes one key; null deletes it. With the context of a read, the write replaces only the values of that read. */
-export function write(key, value, context) {
+/** Writes the text `value` to one key, or else the bytes `base64`; with neither, deletes the key. `ttl` is optional.
+ * With the context of a read, the write replaces only the values of that read. */
+export function write(key, { value, base64, ttl }, context) {
   const headers = { "Content-Type": "application/json" };
   if (context) headers["Causal-Context"] = context;
   // A computed name is an own property whatever the key is, "__proto__" too.
-  return fetchJson("/set", { method: "PATCH", headers, body: JSON.stringify({ values: { [key]: value } }) });
+  const entry = value === null && base64 ? { base64: { [key]: base64 } } : { values: { [key]: value } };
+  return fetchJson("/set", { method: "PATCH", headers, body: JSON.stringify({ ...entry, ttl }) });
 }

@@ -1,8 +1,9 @@
 // The view "Conflicts": keys with more than one value, each with a form that settles it.
 
 import * as api from "./api.js";
-import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
-import { count, nodeName, when } from "./words.js";
+import { h, keyLink, problem, render, writeLink } from "./dom.js";
+import { content, countdown, counterNotice, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { count } from "./words.js";
 
 const PAGE = 20;
 
@@ -31,7 +32,7 @@ export class Conflicts {
     };
     this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Conflicts"),
       h("p", { class: "lead" }, "These keys hold more than one value. The writes were concurrent, so the nodes kept all values. ",
-        "Choose the value to keep. Your choice goes to all nodes, and replaces only the values you see here."),
+        "Choose the value to keep; it keeps its expiry. Your choice goes to all nodes, and replaces only the values you see here."),
       h("form", { class: "line", onsubmit: submitted }, h("label", { for: "conflict-prefix" }, "Keys that begin with"), this.#prefix,
         h("button", { type: "submit" }, "Show")),
       this.#count, this.#list, this.#pages);
@@ -85,11 +86,12 @@ export class Conflicts {
     this.#page = page;
     for (const found of page.keys) {
       const card = this.#cards.get(found.key);
-      const dots = found.siblings.map((sibling) => sibling.dot).join(" ");
-      if (!card) this.#cards.set(found.key, { ...found, context: page.context, dots });
-      else if (card.dots === dots) continue;
-      else if (card.touched) card.newer = { ...found, context: page.context, dots };
-      else Object.assign(card, found, { context: page.context, dots });
+      const current = { ...found, context: page.context };
+      if (card) card.siblings = withExpiries(card.siblings, found.siblings);
+      if (!card) this.#cards.set(found.key, current);
+      else if (version(card.siblings) === version(found.siblings)) continue;
+      else if (card.touched) card.newer = current;
+      else Object.assign(card, current);
     }
     const keys = new Set(page.keys.map((found) => found.key));
     for (const [key, card] of this.#cards) {
@@ -117,10 +119,11 @@ export class Conflicts {
       h("h2", {}, keyLink(card.key), h("small", {}, ` ${count(card.siblings.length + (card.left_out ?? 0), "value")}`)),
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
-        own(name, index)),
+        own(name, index, card.siblings)),
+      counterNotice(card.siblings, "Settling"),
       card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,
-      card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile. ",
+      card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile, or a value has expired. ",
         h("button", { type: "button", onclick: () => this.#drop(card) }, "Dismiss")) : null,
       whole ? null : h("p", { class: "notice" }, `${count(card.left_out, "value")} did not fit on this page. Use the API to settle this key.`),
       h("p", { class: "line" }, h("button", { type: "submit", class: "main", disabled: !whole || card.saving }, card.saving ? "Settling…" : "Settle"),
@@ -148,11 +151,13 @@ export class Conflicts {
       this.#draw();
       return;
     }
-    const value = choice === "own" ? chosen.get("own") : choice === "none" ? null : card.siblings.find((sibling) => sibling.dot === choice).value;
+    const kept = choice === "own" ? { value: chosen.get("own"), expires_at: lastExpiry(card.siblings) }
+      : choice === "none" ? { value: null }
+      : card.siblings.find((sibling) => sibling.dot === choice);
     Object.assign(card, { saving: true, error: null });
     this.#draw();
     try {
-      const written = await api.write(card.key, value, card.context);
+      const written = await api.write(card.key, { ...kept, ttl: ttlUntil(kept.expires_at) }, card.context);
       this.#cards.delete(card.key);
       this.#page.keys = this.#page.keys.filter(({ key }) => key !== card.key);
       this.#announce(["Settled ", keyLink(card.key), " by the write ", writeLink(written.dot), ", which goes to all nodes."]);
@@ -169,18 +174,19 @@ export class Conflicts {
 function option(name, id, sibling) {
   return h("div", { class: "option", "data-key": sibling.dot },
     h("input", { type: "radio", name, value: sibling.dot, id: `value-${id}` }),
-    h("div", {}, h("label", { for: `value-${id}` }, text(sibling.value)),
-      h("p", { class: "muted" }, "written on ", h("b", {}, nodeName(sibling.node)), " at ", when(sibling.written_at), ", ", writeLink(sibling.dot))));
+    h("div", {}, h("label", { for: `value-${id}` }, content(sibling)), metadata(sibling)));
 }
 
-function own(name, index) {
+function own(name, index, siblings) {
+  const expiry = lastExpiry(siblings);
   const chosen = (event) => {
     event.currentTarget.form.querySelector(`#own-${index}`).checked = true;
   };
   return [
     h("div", { class: "option", "data-key": "own" }, h("input", { type: "radio", name, value: "own", id: `own-${index}` }),
       h("div", {}, h("label", { for: `own-${index}` }, "another value: "),
-        h("textarea", { name: "own", rows: 2, "aria-label": "another value", spellcheck: "false", oninput: chosen }))),
+        h("textarea", { name: "own", rows: 2, "aria-label": "another value", spellcheck: "false", oninput: chosen }),
+        siblings.some((sibling) => sibling.expires_at) ? h("p", { class: "muted" }, expiry ? countdown(expiry) : "never expires") : null)),
     h("div", { class: "option", "data-key": "none" }, h("input", { type: "radio", name, value: "none", id: `none-${index}` }),
       h("div", {}, h("label", { for: `none-${index}` }, "no value: delete the key"))),
   ];

@@ -1,8 +1,9 @@
 // The view "Feed": writes as they become visible on this node.
 
 import * as api from "./api.js";
-import { h, keyLink, render, text, writeLink } from "./dom.js";
+import { h, keyLink, render, writeLink } from "./dom.js";
 import { Stream } from "./live.js";
+import { content } from "./values.js";
 import { count, nodeName, when } from "./words.js";
 
 /** How many changes the feed keeps. It drops the oldest first. */
@@ -148,7 +149,14 @@ export class Feed {
 function item({ dot, node, written_at, entries }) {
   const shown = entries.slice(0, MAX_ENTRIES);
   return h("li", { "data-key": dot }, h("p", { class: "muted" }, when(written_at, { millis: true }), " on ", h("b", {}, nodeName(node)), ", ", writeLink(dot)),
-    shown.map(({ key, value, replaces }) => h("p", { class: "entry" }, keyLink(key), value === null ? h("i", { class: "muted" }, " deleted") : [" = ", text(value)],
-      replaces.length > 1 ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null)),
+    shown.map(entry),
     entries.length > MAX_ENTRIES ? h("p", { class: "muted" }, `and ${count(entries.length - MAX_ENTRIES, "more key")}`) : null);
+}
+
+/** Shows an expiry without a countdown, because the feed does not learn of touches. */
+function entry(change) {
+  const { key, value, base64, expires_at, replaces } = change;
+  return h("p", { class: "entry" }, keyLink(key), value === null && !base64 ? h("i", { class: "muted" }, " deleted") : [" = ", content(change)],
+    expires_at ? h("small", { class: "muted" }, " set to expire at ", when(expires_at)) : null,
+    replaces.length > 1 ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
 }

@@ -2,7 +2,8 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
-import { count, nodeName, when } from "./words.js";
+import { content, countdown, counterNotice, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { count } from "./words.js";
 
 const PAGE = 100;
 
@@ -120,10 +121,10 @@ export class Keys {
       const held = await api.read(key);
       if (key !== this.#key) return;
       // If the user has edited the value, report the change but keep the old context: a save must not replace unseen values.
-      const dots = (of) => of.siblings.map((sibling) => sibling.dot).join(" ");
       const first = this.#held === null;
-      this.#changed = !first && this.#field.value !== this.#shownValue() && dots(held) !== dots(this.#held);
-      if (!this.#changed) {
+      this.#changed = !first && this.#field.value !== this.#shownValue() && version(held.siblings) !== version(this.#held.siblings);
+      if (this.#changed) this.#held.siblings = withExpiries(this.#held.siblings, held.siblings);
+      else {
         const untouched = first || this.#field.value === this.#shownValue();
         this.#held = held;
         if (untouched) this.#field.value = this.#shownValue();
@@ -148,14 +149,18 @@ export class Keys {
     }
     const save = (event) => {
       event.preventDefault();
-      this.#write(this.#field.value);
+      // The field starts empty for bytes, so a save without an edit would erase them.
+      if (held.siblings[0]?.value === null && this.#field.value === "") {
+        this.#writeError = new Error("Nothing was saved. Type the text that replaces the bytes, or delete the key.");
+        this.#drawOne();
+      } else this.#write(this.#field.value, lastExpiry(held.siblings));
     };
     render(this.#one, h("h2", { "data-key": `title ${key}`, tabindex: -1 }, text(key, "key")),
       this.#error ? problem(this.#error) : null,
-      held ? this.#values(held) : null,
+      held ? h("div", { "data-key": "values" }, this.#values(held), consequences(held)) : null,
       this.#changed ? h("p", { class: "notice", role: "status" }, "The key has changed. Saving replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew() }, "Show what it holds now")) : null,
-      held ? h("form", { onsubmit: save }, h("label", { for: "key-value" }, held.siblings.length ? "New value" : "Value"), this.#mounted(),
+      held ? h("form", { "data-key": "editor", onsubmit: save }, h("label", { for: "key-value" }, held.siblings.length ? "New value" : "Value"), this.#mounted(),
         h("p", { class: "line" }, h("button", { type: "submit", class: "main" }, "Save"), this.#deletion())) : null,
       this.#writeError ? problem(this.#writeError) : null);
   }
@@ -170,8 +175,7 @@ export class Keys {
     const several = held.siblings.length > 1
       ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. Saving replaces all of them.`)
       : null;
-    return [several, held.siblings.map((sibling) => h("div", { class: "held", "data-key": sibling.dot }, text(sibling.value),
-      h("p", { class: "muted" }, "written on ", h("b", {}, nodeName(sibling.node)), " at ", when(sibling.written_at), ", ", writeLink(sibling.dot))))];
+    return [several, held.siblings.map((sibling) => h("div", { class: "held", "data-key": sibling.dot }, content(sibling), metadata(sibling)))];
   }
 
   /** Returns the delete button or its confirmation. "Keep" gets the focus, so a double key press deletes nothing. */
@@ -194,11 +198,11 @@ export class Keys {
     this.#read();
   }
 
-  async #write(value) {
+  async #write(value, expiry) {
     const key = this.#key;
     this.#writeError = null;
     try {
-      const written = await api.write(key, value, this.#held.context);
+      const written = await api.write(key, { value, ttl: ttlUntil(expiry) }, this.#held.context);
       this.#announce([value === null ? "Deleted " : "Saved ", keyLink(key), " by the write ", writeLink(written.dot), ", which goes to all nodes."]);
       this.#load();
       // Another key may have been chosen meanwhile.
@@ -214,4 +218,17 @@ export class Keys {
       this.#drawOne();
     }
   }
+}
+
+/** Says what a save does besides changing text. */
+function consequences({ siblings, left_out }) {
+  const notice = (...words) => h("p", { class: "notice" }, words);
+  const expiry = lastExpiry(siblings);
+  return [
+    left_out ? notice(`${count(left_out, "more value")} did not fit on this page. Saving replaces all values.`) : null,
+    siblings.some(({ value }) => value === null) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
+    counterNotice(siblings, "Saving"),
+    expiry ? notice("Saving keeps the expiry: ", countdown(expiry), ".")
+      : siblings.some(({ expires_at }) => expires_at) ? notice("One of the values never expires, so the saved value won't either.") : null,
+  ];
 }

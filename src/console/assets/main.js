@@ -2,6 +2,7 @@
 
 import * as api from "./api.js";
 import { askForTokens } from "./ask.js";
+import * as clock from "./clock.js";
 import { model } from "./cluster.js";
 import { Conflicts } from "./conflicts.js";
 import { h, render } from "./dom.js";
@@ -12,6 +13,7 @@ import { Overview } from "./overview.js";
 import { Receipt } from "./receipt.js";
 import { story } from "./story.js";
 import * as token from "./token.js";
+import { updateCountdowns } from "./values.js";
 import { plain, when } from "./words.js";
 
 const byId = (id) => document.getElementById(id);
@@ -57,7 +59,15 @@ function onStatus(report) {
     lost = null;
     announce(`${nameOf(report)} answers again.`);
   }
-  cluster = model(report);
+  cluster = { ...model(report), clock: clock.ofNode() };
+  draw();
+  refreshClock();
+}
+
+async function refreshClock() {
+  if (!(await clock.refresh()) || !cluster) return;
+  cluster.clock = clock.ofNode();
+  updateCountdowns();
   draw();
 }
 
@@ -205,5 +215,6 @@ askForTokens(() => {
 setInterval(() => {
   if (forbidden && !document.hidden) current.update(null);
 }, POLL_MS);
+setInterval(updateCountdowns, 1_000);
 navigate();
 statusStream.open();

@@ -6,6 +6,8 @@ import { bytes, count, duration, list, progress, when } from "./words.js";
 
 /** If more peers than this are unreachable, they share one finding. */
 const MAX_SEPARATE_PEERS = 2;
+/** Clocks agree if they differ by at most this much. */
+const CLOCK_AGREEMENT_MS = 60_000;
 
 /** Returns `{ verdict, level, findings: [{ key, level, title, body, peers }] }`. `peers` are nodes that may lack writes. */
 export function story(cluster) {
@@ -17,6 +19,7 @@ export function story(cluster) {
     ...damaged(cluster),
     ...unreachable(cluster, cut),
     ...cutElsewhere(cluster, cut),
+    ...clocks(cluster),
     ...stateTransfers(cluster),
     ...waiting(cluster, cut),
     ...buffered(cluster),
@@ -49,6 +52,7 @@ function verdict(cluster, findings, cut) {
   const more = conflicts
     ? [`${count(conflicts, "key")} ${conflicts === 1 ? "has" : "have"} conflicting values.`]
     : [];
+  if (hasWrongClock(cluster)) more.push(`The clock of ${cluster.self.name} is wrong.`);
   if (level) return { level, verdict: [...parts, ...more].join(" ") };
   const waits = findings.some((finding) => finding.kind === "waiting");
   const unknown = findings.some((finding) => finding.kind === "unheard");
@@ -81,6 +85,28 @@ function damaged(cluster) {
       asOf(node),
     ],
   }));
+}
+
+const hasWrongClock = ({ clock }) => clock !== null && Math.abs(clock.ahead_ms) > CLOCK_AGREEMENT_MS;
+
+function clocks(cluster) {
+  const { clock, self } = cluster;
+  if (hasWrongClock(cluster)) {
+    return [{
+      key: "clock",
+      level: "warn",
+      title: `The clock of ${self.name} is ${duration(Math.abs(clock.ahead_ms))} ${clock.ahead_ms > 0 ? "ahead of" : "behind"} the median of the nodes.`,
+      body: [clock.agreed ? "Values still expire on time, by cluster time. " : "No majority of the clocks agrees, so values expire here by this clock. ",
+        "Check the time synchronization of this node's host."],
+    }];
+  }
+  if (!clock || clock.agreed) return [];
+  return [{
+    key: "clock",
+    level: "info",
+    title: `Values expire by ${self.name}'s own clock.`,
+    body: ["Since its start, it has not heard a majority of nodes whose clocks agree within a minute."],
+  }];
 }
 
 function asOf(node) {

@@ -11,4 +11,5 @@ mod reader;
 mod scripts;
 mod settle;
 mod tokens;
+mod values;
 mod writes;

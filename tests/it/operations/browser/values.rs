@@ -1,0 +1,92 @@
+//! Bytes, counters and expiries in every view, and wrong clocks.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::driver::Browser;
+use crate::support::api::send;
+use crate::support::cluster::Cluster;
+
+const BASE64: &str = "iVBORw==";
+const BYTES_SHOWN: &str = "4 bytes, not text: 89 50 4e 47";
+/// Five and a half hours, which the page shows as `TIME_LEFT` for the next 29 minutes.
+const TTL: u32 = 19_800;
+const TIME_LEFT: &str = "expires in 5 h ";
+
+async fn write(cluster: &Cluster, node: usize, body: Value) {
+    let request = cluster.api(node).request(Method::PATCH, "/set").header("content-type", "application/json");
+    let answer = send(request.body(body.to_string())).await.unwrap();
+    assert_eq!(answer.status, 200, "{}", answer.body);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settling_keeps_bytes_and_their_expiry() {
+    let Some(browser) = Browser::start().await else { return };
+    let cluster = Cluster::linked().await;
+    cluster.until_acknowledged().await;
+    browser.open(&cluster.nodes[0], "/#/feed").await;
+    browser.until(".view", "Nothing yet").await;
+    cluster.links.values().for_each(|link| link.cut());
+    write(&cluster, 0, json!({ "base64": { "avatar": BASE64 }, "add": { "visits": 40 }, "ttl": 3_000 })).await;
+    write(&cluster, 1, json!({ "add": { "visits": 2 } })).await;
+    write(&cluster, 2, json!({ "values": { "avatar": "none", "visits": "many" } })).await;
+    cluster.links.values().for_each(|link| link.heal());
+    cluster.until_equal(3).await;
+    browser.until(".entry", &format!("avatar = {BYTES_SHOWN} set to expire at ")).await;
+    browser.until(".entry", "visits = 42 (sum of a counter)").await;
+
+    browser.open(&cluster.nodes[0], "/#/conflicts").await;
+    let counter = browser.until(".card", "42 (sum of a counter)").await;
+    assert!(counter.contains("Settling replaces the counter."), "{counter}");
+    browser.click(".option label", BYTES_SHOWN).await;
+    // The form follows a renewal that comes after the choice.
+    write(&cluster, 1, json!({ "touch": ["avatar"], "ttl": TTL })).await;
+    browser.until(".option:has(:checked)", TIME_LEFT).await;
+    browser.pictures("values").await;
+    browser.click(".card[data-key=avatar] button", "Settle").await;
+    browser.until("#announcement", "Settled ").await;
+
+    browser.open(&cluster.nodes[0], "/#/keys?key=avatar").await;
+    browser.until(".held", BYTES_SHOWN).await;
+    browser.until(".held", TIME_LEFT).await;
+    browser.click(".one button", "Save").await;
+    browser.until(".problem", "Nothing was saved.").await;
+    let held = cluster.api(0).get("/keys/avatar?resolve=all&values=base64").await.json();
+    let held: Vec<_> = held["siblings"].as_array().unwrap().iter().map(|sibling| &sibling["base64"]).collect();
+    assert_eq!(held, [BASE64]);
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_clock_is_reported_and_does_not_change_the_time_left() {
+    let Some(browser) = Browser::start().await else { return };
+    let cluster = Cluster::mesh_with(|id, launch| match id {
+        0 => launch
+            .with("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1")
+            .with("FAKETIME", "+150m")
+            .with("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+        _ => launch,
+    })
+    .await;
+    cluster.until_acknowledged().await;
+    write(&cluster, 1, json!({ "values": { "login": "ada" }, "ttl": TTL })).await;
+    browser.run_in_every_page("{ const now = Date.now; Date.now = () => now() - 86_400_000 }").await;
+    browser.open(&cluster.nodes[0], "/").await;
+    browser.until("#verdict", "The clock of node0 is wrong.").await;
+    let warning = browser.until(".statement.warn", "The clock of node0 is 2 h ").await;
+    assert!(warning.contains("ahead of") && warning.contains("still expire on time"), "{warning}");
+    browser.picture("clock").await;
+
+    browser.open(&cluster.nodes[0], "/#/keys?key=login").await;
+    browser.until(".held", TIME_LEFT).await;
+    browser.run("document.querySelector('#key-value').value = 'grace'", &[]).await;
+    browser.click(".one button", "Save").await;
+    let saved = browser.until(".held", "grace").await;
+    assert!(saved.contains(TIME_LEFT), "{saved}");
+    browser.picture("expiry").await;
+
+    // The page shows the expiry although no write follows it.
+    write(&cluster, 0, json!({ "touch": ["login"], "ttl": 2 })).await;
+    browser.until_gone(".held", "expires in").await;
+    browser.assert_no_errors().await;
+}
