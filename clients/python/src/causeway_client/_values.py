@@ -126,7 +126,7 @@ class Written(Generic[Value]):
 class Deleted:
     """The result of deleting a prefix: how many keys, and whether as many nodes as `acks` asked for have the deletes.
 
-    `count` lacks the keys of a request whose answer was lost.
+    Neither covers the keys of a request whose answer was lost: its repeat finds them deleted.
     """
 
     count: int
