@@ -75,10 +75,12 @@ impl ClusterClock {
     }
 
     /// Takes the clock reading in a peer's push, unless the peer has answered. The age of a push is unknown: it may
-    /// have waited for hours while this process was paused.
+    /// have waited for hours while this process was paused. So a reading is ignored if it is behind by less than the
+    /// process has run.
     pub(super) fn read_push(&mut self, link: LinkId, wall: WallMs, now: MonoMs) {
-        if self.peers[link.0].is_none_or(|known| !known.from_answer) {
-            let offset_ms = self.nearest_offset(wall, now, PUSH_DELAY_MS);
+        let offset_ms = self.nearest_offset(wall, now, PUSH_DELAY_MS);
+        let may_have_waited = offset_ms < self.time.offset_ms && offset_ms.abs_diff(self.time.offset_ms) <= now.0;
+        if !may_have_waited && self.peers[link.0].is_none_or(|known| !known.from_answer) {
             self.read_peer(link, PeerClock { offset_ms, from_answer: false });
         }
     }
@@ -170,6 +172,17 @@ mod tests {
         assert_eq!(clock.time().at(MonoMs(5)), WallMs(RIGHT.0 + 5));
         clock.read_answer(LinkId(0), AHEAD, START, START);
         assert_eq!(clock.time().at(START), AHEAD);
+    }
+
+    #[test]
+    fn pushes_set_time_back_only_if_waiting_does_not_explain_them() {
+        for own in [RIGHT, AHEAD] {
+            let mut clock = started(2, own);
+            let now = if own == RIGHT { MonoMs(HOUR_MS) } else { START };
+            clock.read_push(LinkId(0), RIGHT, now);
+            clock.read_push(LinkId(1), RIGHT, now);
+            assert!(clock.time().at(START).0.abs_diff(RIGHT.0) <= PUSH_DELAY_MS, "{clock:?}");
+        }
     }
 
     #[test]
