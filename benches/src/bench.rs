@@ -22,7 +22,7 @@ pub struct Options {
     pub rounds: usize,
     /// The length of one measurement.
     pub seconds: f64,
-    /// How many ops a node misses while it is away.
+    /// How many ops a node misses while it is away, and how many values expire.
     pub ops: u64,
     pub nodes: Vec<usize>,
     /// The largest number of keys in `keys`.

@@ -29,7 +29,7 @@ struct Arguments {
     /// The length of one measurement.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// How many ops a node misses in `catch-up`.
+    /// How many ops a node misses in `catch-up`, and how many values expire in `expiry`.
     #[arg(long, default_value_t = 1_000_000)]
     ops: u64,
     /// The cluster sizes of `fan-out`.
@@ -62,6 +62,9 @@ enum Command {
     Requests {
         /// The server [default: causeway, beside this binary].
         binary: Option<PathBuf>,
+        /// Only these requests: read, write, write-with-ttl, touch, add.
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
     },
     /// Draws plots of measurements, as SVG.
     Plot {
@@ -110,7 +113,7 @@ fn run(arguments: Arguments) -> Result<()> {
             references::serve(serde_json::from_slice(&std::fs::read(plan)?)?)
         }
         Some(Command::Instructions { filter }) => instructions::count_all(&filter),
-        Some(Command::Requests { binary }) => requests::count_all(&binary.map_or_else(server, Ok)?),
+        Some(Command::Requests { binary, only }) => requests::count_all(&binary.map_or_else(server, Ok)?, &only),
         Some(Command::Plot { directory, measured }) => plot::draw_all(&directory, &measured),
         Some(Command::Piece { name, prepared, times }) => instructions::play(&name, prepared, times),
         Some(Command::ServeCollector { port }) => references::collector::serve(port),

@@ -1,4 +1,4 @@
-//! Counts the instructions of whole requests with valgrind on the release binary, to show what traces cost.
+//! Counts the instructions of whole requests with valgrind on the release binary, with and without traces.
 //!
 //! The server runs twice. The second time, it answers three times as many requests of one connection. The difference is
 //! the cost of these requests. It includes background work (ticks, a sync), so the last digits vary.
@@ -7,7 +7,7 @@ use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::client;
 use crate::instructions::{COUNTING, instructions_in};
@@ -29,14 +29,31 @@ const TRACES: [(&str, &[(&str, &str)]); 2] = [
     ),
 ];
 
-const READ: &str = "GET /read?key=k HTTP/1.1\r\nHost: bench\r\n\r\n";
-const WRITE: &str = "PATCH /set HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\n\
-                     Content-Length: 24\r\n\r\n{\"values\":{\"k\":\"value\"}}";
+/// The name of each request, and its body if it is a write.
+const REQUESTS: [(&str, Option<&str>); 5] = [
+    ("read", None),
+    ("write", Some(r#"{"values":{"k":"value"}}"#)),
+    ("write-with-ttl", Some(r#"{"values":{"k":"value"},"ttl":3600}"#)),
+    ("touch", Some(r#"{"touch":["k"],"ttl":3600}"#)),
+    ("add", Some(r#"{"add":{"n":1}}"#)),
+];
 
-/// Prints a line for each kind of request.
-pub fn count_all(binary: &Path) -> Result<()> {
+fn request(body: Option<&str>) -> String {
+    let Some(body) = body else { return "GET /read?key=k HTTP/1.1\r\nHost: bench\r\n\r\n".to_owned() };
+    let head = "PATCH /set HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json";
+    format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+/// Prints a line for each kind of request, or for those that `only` names.
+pub fn count_all(binary: &Path, only: &[String]) -> Result<()> {
+    let names = REQUESTS.map(|(name, _)| name);
+    for name in only {
+        ensure!(names.contains(&name.as_str()), "there is no request '{name}'; choose from {}", names.join(", "));
+    }
     println!("\n| request | traces | instructions | of those without |\n| --- | --- | ---: | ---: |");
-    for (name, request) in [("read", READ), ("write", WRITE)] {
+    for (name, body) in REQUESTS.into_iter().filter(|(name, _)| only.is_empty() || only.iter().any(|only| only == name))
+    {
+        let request = &request(body);
         let mut without = None;
         for (traces, settings) in TRACES {
             let more = count(binary, settings, request, 3 * TIMES)?;

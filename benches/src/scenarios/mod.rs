@@ -3,6 +3,7 @@
 mod attacks;
 mod authentication;
 mod catch_up;
+mod expiry;
 mod fan_out;
 mod keys;
 mod latency;
@@ -42,6 +43,7 @@ pub const SCENARIOS: &[Scenario] = &[
         about: "ten thousand to ten million keys: reads, memory, start, disk",
         run: keys::run_all,
     },
+    Scenario { name: "expiry", about: "a million values come and expire: memory, disk, listing", run: expiry::run_all },
     Scenario { name: "siblings", about: "reads of a key with 1 to 64 siblings", run: siblings::run_all },
     Scenario { name: "values", about: "values of 16 B to 1 MiB, read and written", run: values::run_all },
     Scenario { name: "overload", about: "ten times what a node can take, and after it", run: overload::run_all },
