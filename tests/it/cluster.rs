@@ -1,5 +1,7 @@
 //! Several nodes: how writes reach them, and the effects of partitions, kills and membership changes.
 
+pub(crate) mod counters;
+pub(crate) mod expiry;
 pub(crate) mod histories;
 pub(crate) mod members;
 pub(crate) mod observed;

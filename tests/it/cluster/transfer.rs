@@ -1,6 +1,7 @@
 //! State transfer between processes: a node lacks ops that no log contains any more, so it receives another node's
 //! whole state. Meanwhile, clients use all nodes, and nodes are killed.
 
+mod extended;
 mod held;
 
 use std::collections::BTreeMap;

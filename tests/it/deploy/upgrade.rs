@@ -4,6 +4,8 @@
 //! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the commit that
 //! `tests/upgrade/previous` names. Without this program, the test is skipped.
 
+mod extended;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,12 +42,17 @@ const WRITES_A_STEP: usize = 40;
 const WRITERS: u32 = 100;
 const MARKERS: u32 = 200;
 
+fn previous() -> Option<PathBuf> {
+    let program = std::env::var_os("CAUSEWAY_PREVIOUS").map(PathBuf::from);
+    if program.is_none() {
+        eprintln!("SKIPPED: there is no program of the version before here; tests/run upgrade builds it");
+    }
+    program
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_replaced_one_by_one_while_clients_write() {
-    let Some(previous) = std::env::var_os("CAUSEWAY_PREVIOUS").map(PathBuf::from) else {
-        eprintln!("SKIPPED: there is no program of the version before here; tests/run upgrade builds it");
-        return;
-    };
+    let Some(previous) = previous() else { return };
     let mut upgrade = Upgrade::start(&previous).await;
     upgrade.check("all old").await;
     for node in 0..NODES {
@@ -148,8 +155,21 @@ impl Upgrade {
             let (id, api) = &self.plan.nodes[node];
             assert!(read_all(&self.plan, &self.recorder, *id, api).await, "node {node} does not answer, {step}");
             self.check_protocols(node).await;
+            self.check_refusals(node).await;
         }
         eprintln!("upgrade: {step}: {} acknowledged writes are everywhere", acknowledged.len());
+    }
+
+    /// Checks that an upgraded node refuses extended values for as long as a peer can't read them.
+    async fn check_refusals(&self, node: usize) {
+        let is_older = |node: &usize| self.protocols[*node]["newest"].as_u64() < Some(extended::PROTOCOL.into());
+        if let Some(older) = (0..NODES).find(is_older)
+            && !is_older(&node)
+        {
+            for problem in extended::refusals(&self.cluster, node, older).await {
+                assert_eq!(problem["node"], older, "{problem}");
+            }
+        }
     }
 
     async fn check_protocols(&self, node: usize) {
@@ -204,12 +224,20 @@ impl Upgrade {
             assert_eq!(read_back(self.cluster.api(node), &acknowledged).await, acknowledged, "node {node}, at the end");
         }
         self.recorder.judge("upgrade");
+        for node in &self.cluster.nodes {
+            node.api.write(json!({"add": {"upgraded": 1}})).await;
+        }
+        self.cluster.api(0).until_reads("upgraded", "3").await;
     }
 }
 
 fn format_of(launch: &Launch, node: usize) -> u32 {
+    identity_of(launch, node).format
+}
+
+fn identity_of(launch: &Launch, node: usize) -> identity::StoredIdentity {
     let bytes = fs::read(launch.data_dir(node as u32).join("identity")).unwrap();
-    identity::decode(&bytes).unwrap().format
+    identity::decode(&bytes).unwrap()
 }
 
 /// The values that a node shows for these keys.

@@ -66,7 +66,19 @@ impl Api {
 
     /// Prepares `PATCH /set` with these values. `query` starts with `?` or is empty.
     pub(crate) fn patch(&self, query: &str, values: &Value) -> RequestBuilder {
-        let body = json!({ "values": values }).to_string();
+        self.patch_body(query, &json!({ "values": values }))
+    }
+
+    /// Sends `PATCH /set` with this body and expects `200`.
+    pub(crate) async fn write(&self, body: Value) -> Answer {
+        let answer = send(self.patch_body("", &body)).await.unwrap();
+        assert_eq!(answer.status, 200, "{body} on {}: {}", self.base, answer.body);
+        answer
+    }
+
+    /// Prepares `PATCH /set` with any body.
+    pub(crate) fn patch_body(&self, query: &str, body: &Value) -> RequestBuilder {
+        let body = body.to_string();
         self.request(Method::PATCH, &format!("/set{query}")).header("content-type", "application/json").body(body)
     }
 
@@ -78,6 +90,11 @@ impl Api {
     /// Returns the value of a metric series: a metric's name with its labels, as `/metrics` prints them.
     pub(crate) async fn metric(&self, series: &str) -> Option<f64> {
         reading(&self.get("/metrics").await.body, series)
+    }
+
+    pub(crate) async fn until_metric(&self, series: &str, wanted: impl Fn(f64) -> bool) {
+        let shows = async || self.metric(series).await.filter(|value| wanted(*value));
+        until(shows, async || format!("{series} on {} is {:?}", self.base, self.metric(series).await)).await;
     }
 
     /// Waits until the node has trimmed its log to about `max_bytes`, so that the log no longer has old writes.

@@ -50,6 +50,11 @@ impl Cluster {
 
     /// Starts three nodes whose connections go over links that can be cut.
     pub(crate) async fn linked() -> Self {
+        Self::linked_with(|_, launch| launch).await
+    }
+
+    /// Does the same, with changes to how each node is started.
+    pub(crate) async fn linked_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
         let directory = TempDir::new().unwrap();
         let ports = free_ports::<3>();
         let mut links = BTreeMap::new();
@@ -66,7 +71,7 @@ impl Cluster {
                 }
             }
             let own = directory.path().join(from.to_string());
-            launches.push(Launch::by_environment(&own, from as u32, own_port, &peers));
+            launches.push(change(from as u32, Launch::by_environment(&own, from as u32, own_port, &peers)));
         }
         Self::start(directory, launches, links).await
     }
@@ -87,6 +92,32 @@ impl Cluster {
     pub(crate) fn cut_off(&self, node: usize) {
         let of_node = self.links.iter().filter(|((from, to), _)| [*from, *to].contains(&node));
         of_node.for_each(|(_, link)| link.cut());
+    }
+
+    pub(crate) fn heal(&self) {
+        self.links.values().for_each(Link::heal);
+    }
+
+    /// Kills a node if it runs, and starts it again.
+    pub(crate) async fn restart(&mut self, node: usize) {
+        self.nodes.remove(node).kill();
+        self.nodes.insert(node, self.launches[node].start_ready().await);
+    }
+
+    /// Waits until all nodes have the same ops, and checks that they store the same data.
+    pub(crate) async fn until_converged(&self) {
+        let fingerprints = async || {
+            let mut all = Vec::new();
+            for node in &self.nodes {
+                all.push(node.api.get("/fingerprint").await.json());
+            }
+            all.iter().all(|one| one["vector"] == all[0]["vector"]).then_some(all)
+        };
+        let all = until(fingerprints, async || format!("not equal: {:?}", self.vectors().await)).await;
+        assert!(
+            all.iter().all(|one| one["fingerprint"].is_string() && one["fingerprint"] == all[0]["fingerprint"]),
+            "{all:?}"
+        );
     }
 
     pub(crate) fn api(&self, node: usize) -> &Api {

@@ -113,6 +113,11 @@ pub(crate) fn causeway() -> Command {
     node(under_test(), &[])
 }
 
+/// Prepares to run another version's program, without settings in the environment.
+pub(crate) fn causeway_at(program: &Path) -> Command {
+    node(program.into(), &[])
+}
+
 fn under_test() -> OsString {
     std::env::var_os("CAUSEWAY_TEST_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_causeway").into())
 }
@@ -177,8 +182,19 @@ impl Process {
     }
 
     pub(crate) fn kill(mut self) {
+        self.crash();
+    }
+
+    /// Kills the node, but keeps its place in a cluster.
+    pub(crate) fn crash(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+    }
+
+    /// Makes the node refuse writes, and waits until its peers have all its data.
+    pub(crate) fn drain(&self) {
+        let output = causeway().args(["drain", "--node", &self.api.url("")]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     /// Sends a signal, such as `TERM`.

@@ -1,0 +1,72 @@
+//! Wall clocks of processes that a test can set, with libfaketime. The monotonic clock stays real.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use tempfile::TempDir;
+
+use crate::support::api::Api;
+use crate::support::process::Launch;
+use crate::support::{skip, until};
+
+/// The clocks of three nodes.
+pub(crate) struct Clocks {
+    library: PathBuf,
+    /// Holds one file for each node, with the offset of its clock.
+    directory: TempDir,
+}
+
+impl Clocks {
+    /// Returns clocks that are right, or skips the test if the library is missing.
+    pub(crate) fn new() -> Option<Self> {
+        let architectures = fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
+        let places = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
+        let Some(library) = places.map(|place| place.join("faketime/libfaketimeMT.so.1")).find(|file| file.exists())
+        else {
+            skip("libfaketime is not installed; tests/run prerequisites installs it");
+            return None;
+        };
+        let clocks = Self { library, directory: TempDir::new().unwrap() };
+        clocks.set_all(0);
+        Some(clocks)
+    }
+
+    pub(crate) fn attach(&self, node: u32, launch: Launch) -> Launch {
+        launch
+            .with("LD_PRELOAD", self.library.to_str().unwrap())
+            .with("FAKETIME_TIMESTAMP_FILE", self.file(node).to_str().unwrap())
+            .with("FAKETIME_NO_CACHE", "1")
+            .with("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+    }
+
+    /// Sets how far a node's clock is ahead of the real time.
+    pub(crate) fn set(&self, node: u32, seconds: i64) {
+        // The node must never read half a file.
+        let unfinished = self.file(node).with_extension("new");
+        fs::write(&unfinished, format!("{seconds:+}\n")).unwrap();
+        fs::rename(unfinished, self.file(node)).unwrap();
+    }
+
+    pub(crate) fn set_all(&self, seconds: i64) {
+        (0..3).for_each(|node| self.set(node, seconds));
+    }
+
+    fn file(&self, node: u32) -> PathBuf {
+        self.directory.path().join(node.to_string())
+    }
+}
+
+pub(super) async fn cluster_time(api: &Api) -> SystemTime {
+    humantime::parse_rfc3339(api.status().await["cluster_time"].as_str().unwrap()).unwrap()
+}
+
+pub(super) async fn until_cluster_time(api: &Api, time: SystemTime) {
+    let reached = async || (cluster_time(api).await >= time).then_some(());
+    until(reached, async || api.status().await.to_string()).await;
+}
+
+/// Waits until a node has had time to look twice for values to remove.
+pub(super) async fn until_removal_ran(api: &Api) {
+    until_cluster_time(api, cluster_time(api).await + Duration::from_millis(2_500)).await;
+}
