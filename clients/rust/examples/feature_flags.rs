@@ -6,6 +6,8 @@
 //! A watch updates the copy in memory. Looking up a flag sends no request, and the copy stays as it is while no node
 //! answers. It is read again when the watch starts and when changes may have been missed. If concurrent settings
 //! differ, `off` wins: that is the safe side here.
+//!
+//! Give flags no time to live: a watch reports an expired value only when it is removed, at least a minute later.
 
 use std::collections::BTreeMap;
 use std::env;
