@@ -18,14 +18,18 @@ class UseNodes {
     Written written = first.set(values, null, null, "all", null, null);
     same(written.getDurableOn(), List.of(0L, 1L));
     String context = written.getContext();
-    same(second.read("java/a", null, context, null, null), "1");
-    ManyValues many = second.readMany(new ReadManyRequest().addKeysItem("java/b"), null, context, null);
+    same(second.read("java/a", null, context, null, null, null), "1");
+    ManyValues many = second.readMany(new ReadManyRequest().addKeysItem("java/b"), null, context, null, null);
     same(many.getValues().get("java/b"), "2");
     same(keys(second, context), List.of("java/a", "java/b"));
 
     SetRequest deletion = new SetRequest().putValuesItem("java/a", null);
     context = second.set(deletion, null, null, null, context, null).getContext();
     same(keys(first, context), List.of("java/b"));
+
+    Written added = first.set(new SetRequest().putAddItem("java/n", 2L), null, null, null, null, null);
+    same(added.getValues().get("java/n"), "2");
+    same(first.deletePrefix("java/", null, null, null, null).getDeleted(), 2L);
 
     try {
       first.set(new SetRequest(), null, null, null, null, null);
@@ -43,7 +47,7 @@ class UseNodes {
   }
 
   static List<String> keys(DataApi node, String context) throws ApiException {
-    return node.keys("java/", null, null, context, null).getKeys().stream().map(KeyOfPage::getKey).toList();
+    return node.keys("java/", null, null, context, null, null, null).getKeys().stream().map(KeyOfPage::getKey).toList();
   }
 
   static String type(ApiException refusal) {

@@ -3,8 +3,9 @@
 import sys
 
 from causeway_client import Client
-from causeway_client.api.data import keys, read, read_many, set_
+from causeway_client.api.data import delete_prefix, keys, read, read_many, set_
 from causeway_client.models import (
+    DeletedPrefix,
     KeysPage,
     ManyValues,
     NoEntriesProblem,
@@ -16,7 +17,7 @@ from causeway_client.models import (
 
 
 def write_of(values: dict[str, str | None]) -> SetRequest:
-    return SetRequest(SetRequestValues.from_dict(values))
+    return SetRequest(values=SetRequestValues.from_dict(values))
 
 
 def names(node: Client, context: str) -> list[str]:
@@ -39,6 +40,13 @@ assert names(second, written.context) == ["python/a", "python/b"]
 deleted = set_.sync(client=second, body=write_of({"python/a": None}), causal_context=written.context)
 assert isinstance(deleted, Written), deleted
 assert names(first, deleted.context) == ["python/b"]
+
+added = set_.sync(client=first, body=SetRequest.from_dict({"add": {"python/n": 2}, "ttl": 3600}))
+assert isinstance(added, Written), added
+assert added.to_dict()["values"] == {"python/n": "2"}
+cleared = delete_prefix.sync(client=first, prefix="python/")
+assert isinstance(cleared, DeletedPrefix), cleared
+assert cleared.deleted == 2
 
 refusal = set_.sync(client=first, body=write_of({}))
 assert isinstance(refusal, NoEntriesProblem), refusal

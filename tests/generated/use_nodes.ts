@@ -30,6 +30,10 @@ same(await keys(second, causalContext), ["typescript/a", "typescript/b"]);
 const deleted = await second.set({ setRequest: { values: { "typescript/a": null } }, causalContext });
 same(await keys(first, deleted.context), ["typescript/b"]);
 
+const added = await first.set({ setRequest: { add: { "typescript/n": 2 }, ttl: 3600 } });
+same(added.values, { "typescript/n": "2" });
+same((await first.deletePrefix({ prefix: "typescript/" })).deleted, 2);
+
 const refusal: unknown = await first.set({ setRequest: { values: {} } }).catch((error: unknown) => error);
 if (!(refusal instanceof ResponseError)) throw new Error("a write of nothing was taken");
 same(refusal.response.status, 422);

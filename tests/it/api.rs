@@ -11,6 +11,7 @@ mod repeats;
 mod sessions;
 mod siblings;
 mod spans;
+mod values;
 mod watch;
 
 use proptest::prelude::*;
@@ -180,7 +181,7 @@ async fn the_node_says_how_it_is() {
         ("cluster", json!("test")),
         ("version", json!(env!("CARGO_PKG_VERSION"))),
         ("revision", json!("1234abc")),
-        ("protocol", json!({"oldest": 1, "newest": 2})),
+        ("protocol", json!({"oldest": 1, "newest": 3})),
         ("members", json!(1)),
         ("keys", json!(1)),
         ("read_only", json!(false)),

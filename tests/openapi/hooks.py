@@ -1,5 +1,6 @@
 """What schemathesis needs to know of Causeway besides its document. NODE_URL says where the node is."""
 
+import base64
 import itertools
 import json
 import os
@@ -24,6 +25,8 @@ def writes():
 
 TOKENS, DOTS = writes()
 NAMES = itertools.count()
+with urllib.request.urlopen(os.environ["NODE_URL"] + "/openapi.json") as document:
+    MAX_ENTRIES = json.load(document)["components"]["schemas"]["SetRequest"]["properties"]["touch"]["maxItems"]
 
 # A token has a checksum, so none can be made up.
 schemathesis.openapi.format("causal-context", strategies.sampled_from(TOKENS))
@@ -35,6 +38,24 @@ schemathesis.openapi.format("cursor", strategies.just("0"))
 schemathesis.openapi.format("idempotency-key", strategies.builds(lambda: f"write-{next(NAMES)}"))
 
 
+def complete_write(body):
+    """Applies the rules of `PATCH /set` that the document has only in words: on base64, amounts and several fields."""
+    for key, text in body.get("base64", {}).items():
+        body["base64"][key] = base64.b64encode(text.encode()[:1000]).decode()
+    for key, amount in body.get("add", {}).items():
+        body["add"][key] = int(amount)
+    keys = set()
+    for field in ("values", "base64", "add", "touch"):
+        if field in body:
+            distinct = [key for key in dict.fromkeys(body[field]) if key not in keys][: MAX_ENTRIES - len(keys)]
+            body[field] = distinct if field == "touch" else {key: body[field][key] for key in distinct}
+            keys.update(distinct)
+    if body.get("touch"):
+        body.setdefault("ttl", None)
+    if not keys:
+        body["values"] = {"key": "value"}
+
+
 @schemathesis.hook
 def before_call(context, case, kwargs):
     """What a document can't say of a request."""
@@ -44,6 +65,10 @@ def before_call(context, case, kwargs):
         case.headers["Causal-Context"] = TOKENS[0]
     if case.meta is None or not case.meta.generation.mode.is_positive:
         return
+    if case.path == "/set" and isinstance(case.body, dict):
+        complete_write(case.body)
+    if case.path == "/watch" and "key" in (case.query or {}):
+        case.query.pop("prefix", None)
     # Cases at the bounds of a length pass formats by.
     if headers.get("Causal-Context", TOKENS[0]) not in TOKENS:
         case.headers["Causal-Context"] = TOKENS[0]

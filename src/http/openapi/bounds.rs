@@ -52,6 +52,7 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
 fn set_request(limits: &HttpLimits) -> Value {
     let HttpLimits { key_bytes, value_bytes, entries, .. } = limits;
     let key = json!({"type": "string", "minLength": 1, "maxLength": key_bytes});
+    let text = json!({"type": ["string", "null"], "maxLength": value_bytes});
     let by_key = |description: &str, value: Value| {
         json!({
             "type": "object",
@@ -70,9 +71,9 @@ fn set_request(limits: &HttpLimits) -> Value {
         "minProperties": 1,
         "additionalProperties": false,
         "properties": {
-            "values": by_key("A string sets, `null` deletes.", json!({"type": ["string", "null"], "maxLength": value_bytes})),
+            "values": by_key("A string sets, `null` deletes.", text),
             "base64": by_key("Sets any bytes, given in base64.", json!({"type": "string"})),
-            "add": by_key("Adds to counters.", json!({"type": "integer"})),
+            "add": by_key("Adds to counters. An amount beyond ±10¹⁴ must have no decimal point or exponent.", json!({"type": "integer"})),
             "touch": {
                 "type": "array",
                 "description": "Gives the values of these keys another expiry. Needs `ttl`.",

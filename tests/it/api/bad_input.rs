@@ -97,10 +97,11 @@ async fn every_bad_request_gets_its_documented_answer_and_changes_nothing() {
 }
 
 /// Problems that no single request can cause. `api.rs` and its other modules test those that can be caused otherwise.
-const NOT_BY_INPUT: [&str; 13] = [
+const NOT_BY_INPUT: [&str; 14] = [
     "not-authenticated",
     "not-allowed",
     "too-many-siblings",
+    "not-supported-yet",
     "internal",
     "outcome-unknown",
     "storage-unreadable",

@@ -276,3 +276,12 @@ async fn without_a_tracer_the_clients_own_trace_goes_with_the_op() {
         assert_eq!(stored(&node, reply.json()["dot"].as_str().unwrap()), None, "{broken}");
     }
 }
+
+#[tokio::test]
+async fn a_span_does_not_show_the_key_in_a_path() {
+    let traced = traced(Sampler::AlwaysOn).await;
+    traced.node.request(Method::PUT, "/keys/session/private").send().await.unwrap();
+    let [span] = &traced.spans.take()[..] else { panic!("one request, one span") };
+    assert_eq!(span.name, "PUT /keys/{key}");
+    assert!(attribute(span, "causeway.dot").is_some() && !format!("{span:?}").contains("private"), "{span:?}");
+}

@@ -1,6 +1,7 @@
 //! `GET /watch` on nodes in this process. [`faults`] tests it with processes under faults.
 
 mod faults;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;

@@ -88,7 +88,8 @@ impl Document {
             let each = wanted.by_ref().all(|wanted| {
                 parts.next().is_some_and(|part| part == wanted || (wanted.starts_with('{') && !part.is_empty()))
             });
-            each && parts.next().is_none()
+            // A key may contain slashes.
+            each && (parts.next().is_none() || template.ends_with("{key}"))
         };
         let (_, item) = self.0["paths"].as_object().unwrap().iter().find(|(template, _)| matches(template))?;
         // `HEAD` is described by `GET`, except for bodies.

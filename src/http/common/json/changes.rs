@@ -18,7 +18,7 @@ pub(crate) fn changes(text: &str, limits: &HttpLimits) -> Result<Vec<(Key, Chang
     parse(text, &mut body, FIELDS, findings)?;
     let SetBody { mut changes, first_field, ttl, .. } = body;
     if changes.is_empty() {
-        return Err(first_field.map_or_else(|| missing("values", "or send 'base64', 'add' or 'touch'"), no_entries));
+        return Err(first_field.map_or_else(|| missing("values", "send it, or 'base64', 'add' or 'touch'"), no_entries));
     }
     distinct(changes.iter().map(|(key, _)| key))?;
     // The time to live may come after the keys.

@@ -3,6 +3,7 @@
 mod cursors;
 mod draining;
 mod many;
+mod values;
 
 use serde_json::{Value, json};
 
@@ -84,6 +85,7 @@ pub(crate) fn all(token: &str) -> Vec<Case> {
     cases.extend(framing());
     cases.extend(many::all());
     cases.extend(draining::all());
+    cases.extend(values::all());
     cases
 }
 
@@ -104,7 +106,7 @@ fn paths_and_methods() -> Vec<Case> {
             .answers("allow", "GET,HEAD,POST"),
         plain("PATCH of a read", "PATCH /read?key=kept", "", 405, "method-not-allowed"),
         plain("OPTIONS", "OPTIONS /read", "", 405, "method-not-allowed"),
-        plain("TRACE", "TRACE /keys", "", 405, "method-not-allowed").answers("allow", "GET,HEAD"),
+        plain("TRACE", "TRACE /keys", "", 405, "method-not-allowed").answers("allow", "GET,HEAD,DELETE"),
         plain("a method of one's own", "BREW /status", "", 405, "method-not-allowed"),
         plain("a method in small letters", "get /read?key=kept", "", 405, "method-not-allowed"),
         plain("POST of the status", "POST /status", "", 405, "method-not-allowed"),
@@ -321,13 +323,13 @@ fn json_shapes() -> Vec<Case> {
         set("values that are a string", br#"{"values": "kept"}"#, 422, "wrong-type"),
         set("no values", br#"{"values": {}}"#, 422, "no-entries").member("field", "values"),
         set("values twice", br#"{"values": {"kept": "1"}, "values": {"kept": "2"}}"#, 422, "duplicate-field"),
-        set("another field", br#"{"values": {"kept": "1"}, "ttl": 5}"#, 422, "unknown-field")
-            .member("fields", json!(["ttl"])),
+        set("another field", br#"{"values": {"kept": "1"}, "expires": 5}"#, 422, "unknown-field")
+            .member("fields", json!(["expires"])),
         set("other fields", br#"{"b": [{"c": 1}], "values": {"kept": "1"}, "a": null}"#, 422, "unknown-field")
             .member("fields", json!(["b", "a"])),
         set("values in capitals", br#"{"Values": {"kept": "1"}}"#, 422, "unknown-field"),
         set("the values without 'values'", br#"{"kept": "changed"}"#, 422, "unknown-field")
-            .says("there is no field 'kept'; this call takes the field 'values'"),
+            .says("there is no field 'kept'; this call takes the fields 'values', 'base64'"),
     ]
 }
 

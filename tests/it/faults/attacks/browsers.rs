@@ -55,6 +55,9 @@ fn attacks() -> Vec<Attack> {
         rebound_write("DNS rebinding: a drain", DRAIN, Some((JSON, r#"{"draining": true}"#))),
         rebound_write("DNS rebinding: many keys", ("POST", "/read"), Some((JSON, r#"{"keys": ["kept"]}"#))),
         foreign("a write across origins", SET, json),
+        foreign("a raw value across origins", ("PUT", "/keys/kept"), Some(("text/plain", "changed"))),
+        foreign("a delete across origins", ("DELETE", "/keys/kept"), None),
+        foreign("a delete of a prefix across origins", ("DELETE", "/keys?prefix=k"), None),
         foreign("the question whether that may be", ("OPTIONS", "/set"), None),
         foreign("a drain across origins", DRAIN, Some((JSON, r#"{"draining": true}"#))),
         Attack { origin: Some("null"), ..foreign("a write from a sandbox", SET, json) },
@@ -106,7 +109,7 @@ async fn pages_of_others_see_nothing_and_change_nothing() {
     assert_eq!(node.api.read("kept").await.as_deref(), Some("as it is"));
     assert_eq!(node.api.read("new").await, None);
     assert_eq!(node.api.status().await["draining"], Value::Null);
-    for (reason, count) in [("wrong-host", 8.0), ("cross-origin", 7.0)] {
+    for (reason, count) in [("wrong-host", 8.0), ("cross-origin", 10.0)] {
         let series = format!("causeway_client_refusals_total{{reason=\"{reason}\"}}");
         assert_eq!(node.api.metric(&series).await, Some(count), "{reason}");
     }
@@ -119,7 +122,9 @@ async fn no_browser_takes_an_answer_for_a_script() {
     let [port] = free_ports();
     let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
     node.api.set("script", "stolen = 1").await;
-    for path in ["/read?key=script", "/read?key=none", "/read", "/keys", "/status", "/metrics", "/nothing", "/"] {
+    for path in
+        ["/read?key=script", "/read?key=none", "/read", "/keys", "/keys/script", "/status", "/metrics", "/nothing", "/"]
+    {
         let answer = node.api.get(path).await;
         assert_eq!(answer.header("x-content-type-options"), Some("nosniff"), "{path}: {answer:?}");
         assert_ne!(answer.header("content-type"), Some("text/javascript; charset=utf-8"), "{path}");

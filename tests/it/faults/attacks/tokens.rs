@@ -67,11 +67,15 @@ async fn set(api: &Api, token: Option<&str>, values: &Value) -> Answer {
 }
 
 const ONE_OUTSIDE: &str = r#"{"values": {"cart/2": "x", "private": "x"}}"#;
-const CALLS: [(&str, &str); 18] = [
+const CALLS: [(&str, &str); 22] = [
     ("GET", "/read?key=private"),
     ("POST", "/read"),
     ("PATCH", "/set"),
     ("GET", "/keys"),
+    ("DELETE", "/keys?prefix=p"),
+    ("GET", "/keys/private"),
+    ("PUT", "/keys/private"),
+    ("DELETE", "/keys/private"),
     ("GET", "/watch"),
     ("GET", "/conflicts"),
     ("GET", "/fingerprint"),
@@ -136,6 +140,16 @@ fn beyond_a_token(world: &World) -> Vec<Attack<'_>> {
     attack(shop, "POST", "/read", two_keys, "key");
     attack(shop, "PATCH", "/set", Some(r#"{"values": {"private": null}}"#), "key");
     attack(shop, "PATCH", "/set", Some(ONE_OUTSIDE), "key");
+    for body in [r#"{"add": {"n": 0}}"#, r#"{"base64": {"private": ""}}"#, r#"{"touch": ["private"], "ttl": 1}"#] {
+        attack(shop, "PATCH", "/set", Some(body), "key");
+    }
+    for (method, lacks_scope) in [("GET", ops), ("PUT", reader), ("DELETE", reader)] {
+        attack(lacks_scope, method, "/keys/cart/1", None, "scope");
+        attack(shop, method, "/keys/private", None, "key");
+    }
+    attack(reader, "DELETE", "/keys?prefix=cart/", None, "scope");
+    attack(shop, "DELETE", "/keys?prefix=cart", None, "prefix");
+    attack(shop, "GET", "/watch?key=private", None, "key");
     for path in ["/keys", "/keys?prefix=c", "/keys?prefix=private", "/conflicts", "/watch", "/watch?prefix=cart"] {
         attack(shop, "GET", path, None, "prefix");
     }
@@ -176,7 +190,7 @@ async fn without_the_right_token_nothing_is_seen_and_nothing_changed() {
     assert_eq!(world.ask(root, "GET", "/read?key=private", None).await.body, "out of reach");
     assert_eq!(world.ask(root, "GET", "/status", None).await.json()["draining"], Value::Null);
     let metrics = world.ask(Some(ops), "GET", "/metrics", None).await.body;
-    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 72\n"), "{metrics}");
+    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 88\n"), "{metrics}");
     for issued in [&world.shop, &world.reader, &world.ops, &world.root] {
         assert!(!world.node.log().contains(&issued.token) && !metrics.contains(&issued.token));
     }
@@ -196,6 +210,11 @@ async fn with_the_right_token_everything_goes_on_as_without() {
         (shop, "GET", "/read?key=cart/2", None),
         (shop, "POST", "/read", Some(r#"{"keys": ["cart/1", "user/1"]}"#)),
         (shop, "GET", "/keys?prefix=cart/", None),
+        (shop, "PUT", "/keys/cart%2F3", Some("x")),
+        (shop, "GET", "/keys/cart/3", None),
+        (shop, "GET", "/watch?key=cart/3", None),
+        (shop, "DELETE", "/keys/cart/3", None),
+        (shop, "DELETE", "/keys?prefix=cart/3", None),
         (shop, "GET", "/conflicts?prefix=user/x", None),
         (ops, "GET", "/status", None),
         (ops, "GET", "/cluster", None),

@@ -1,0 +1,38 @@
+//! Watches of one key, and the events of bytes, expiries and counters.
+
+use serde_json::json;
+
+use super::Watch;
+use crate::api::values::patch;
+use crate::local::{Cluster, Node, Setup};
+
+#[tokio::test]
+async fn a_watch_of_a_key_reports_neither_longer_keys_nor_touches() {
+    let node = Node::alone(Setup::default()).await;
+    let mut watch = Watch::open(&node, "?key=k").await;
+    watch.next("start").await;
+    let written = patch(&node, json!({"base64": {"k": "/w==", "k2": ""}, "ttl": 3600}), &[]).await;
+    let expires_at = written.header("causeway-expires");
+    let entry = json!({"key": "k", "value": null, "base64": "/w==", "expires_at": expires_at, "replaces": []});
+    assert_eq!(watch.next("change").await.json()["entries"], json!([entry]));
+    patch(&node, json!({"touch": ["k"], "values": {"k2": "v"}, "ttl": null}), &[]).await;
+    node.put("k", "next").await;
+    assert_eq!(watch.next("change").await.json()["entries"][0]["value"], "next");
+}
+
+#[tokio::test]
+async fn events_of_a_counter_have_the_sum_of_their_moment() {
+    let cluster = Cluster::of(2).await;
+    let first = patch(&cluster.nodes[0], json!({"add": {"n": 1}}), &[]).await.context();
+    cluster.all_reach(&first).await;
+    let node = &cluster.nodes[1];
+    patch(node, json!({"add": {"a": 100, "n": 10}}), &[]).await;
+    node.set("", json!({"n": null}), &[("causal-context", &first)]).await;
+    node.set("", json!({"n": null}), &[]).await;
+    let mut watch = Watch::open(node, "?key=n&after=0").await;
+    watch.next("start").await;
+    for sum in [Some("1"), Some("11"), Some("10"), None] {
+        let entry = &watch.next("change").await.json()["entries"][0];
+        assert_eq!((entry["value"].as_str(), entry["counter"] == true), (sum, sum.is_some()));
+    }
+}
