@@ -35,7 +35,7 @@ use bytes::Bytes;
 use self::holds::Holds;
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::format;
-use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Removal, Siblings};
+use crate::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, KeyUpdate, OpRange, Removal, Siblings};
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -279,11 +279,24 @@ pub struct EntrySum {
     /// The index of the entry.
     pub entry: u32,
     pub sum: i128,
+    /// The dots under which a client may hold the previous sum: of the counter's other parts, the one that arrived last (as
+    /// in a watch) and the newest (as in a read).
+    pub previous: Option<[Dot; 2]>,
+}
+
+impl EntrySum {
+    fn of(entry: u32, op: Dot, update: &KeyUpdate) -> Option<Self> {
+        let sum = update.sum?;
+        let mut others = update.siblings.iter().filter(|part| part.value.counter().is_some() && part.dot != op);
+        let newest = others.clone().max_by_key(|part| (part.hlc, part.dot));
+        let previous = others.next_back().zip(newest).map(|(latest, newest)| [latest.dot, newest.dot]);
+        Some(Self { entry, sum, previous })
+    }
 }
 
 impl From<&Append> for StoredOp {
     fn from(Append { position, op, states }: &Append) -> Self {
-        let sums = (0..).zip(states).filter_map(|(entry, state)| Some(EntrySum { entry, sum: state.sum? }));
+        let sums = (0..).zip(states).filter_map(|(entry, state)| EntrySum::of(entry, op.dot, state));
         Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), sums: sums.collect() }
     }
 }

@@ -4,7 +4,7 @@
 //! checksum covers length, kind and payload, and starts from the segment's salt. The salt is random, so nothing that a
 //! client writes can look like a record.
 
-use crate::causality::Hlc;
+use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use crate::replica::Totals;
 use crate::storage::{EntrySum, StoredOp};
 
@@ -15,8 +15,8 @@ const COMMIT: u8 = 2;
 const BASE: u8 = 3;
 const OP_WITH_SUMS: u8 = 4;
 
-/// The index of an entry, and its sum.
-pub(super) type SumBytes = [u8; 4 + 16];
+/// An [`EntrySum`] as nine numbers: the entry, the low and the high half of the sum, and two dots or zeros.
+pub(super) type SumBytes = [[u8; 8]; 9];
 const COMMIT_BYTES: usize = 1 + 6 * 8;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -53,16 +53,23 @@ pub(super) fn write_op(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
         if !op.sums.is_empty() {
             buffer.extend_from_slice(&(op.sums.len() as u32).to_le_bytes());
         }
-        for EntrySum { entry, sum } in &op.sums {
-            buffer.extend_from_slice(&entry.to_le_bytes());
-            buffer.extend_from_slice(&sum.to_le_bytes());
-        }
+        op.sums.iter().for_each(|sum| write_sum(buffer, sum));
         buffer.extend_from_slice(&op.bytes);
     });
 }
 
-pub(super) fn read_sum(&[e0, e1, e2, e3, sum @ ..]: &SumBytes) -> EntrySum {
-    EntrySum { entry: u32::from_le_bytes([e0, e1, e2, e3]), sum: i128::from_le_bytes(sum) }
+fn write_sum(buffer: &mut Vec<u8>, &EntrySum { entry, sum, previous }: &EntrySum) {
+    let numbers = |Dot { origin, counter }| [origin.node.0.into(), origin.incarnation.0, counter];
+    let [latest, newest] = previous.map_or([[0; 3]; 2], |dots| dots.map(numbers));
+    let all = [[entry.into(), sum as u64, (sum >> 64) as u64], latest, newest];
+    buffer.extend(all.into_iter().flatten().flat_map(u64::to_le_bytes));
+}
+
+pub(super) fn read_sum(bytes: &SumBytes) -> EntrySum {
+    let [entry, low, high, dots @ ..] = bytes.map(u64::from_le_bytes);
+    let dots = [0, 3].map(|at| Origin::new(NodeId(dots[at] as u32), Incarnation(dots[at + 1])).dot(dots[at + 2]));
+    let sum = i128::from(high) << 64 | i128::from(low);
+    EntrySum { entry: entry as u32, sum, previous: (dots[0].counter > 0).then_some(dots) }
 }
 
 pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
@@ -118,7 +125,7 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
         OP_WITH_SUMS => {
             let (position, rest) = payload.split_first_chunk()?;
             let (count, rest) = rest.split_first_chunk()?;
-            let sums: &[SumBytes] = rest.as_chunks().0.get(..u32::from_le_bytes(*count) as usize)?;
+            let sums: &[SumBytes] = rest.as_chunks().0.as_chunks().0.get(..u32::from_le_bytes(*count) as usize)?;
             Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes: &rest[size_of_val(sums)..], sums })
         }
         BASE => Some(LogRecord::Base(payload)),

@@ -86,8 +86,11 @@ impl LoggedChange {
     }
 
     fn entry_view<'a>(&self, index: u32, entry: &'a Entry) -> EntryView<'a> {
-        let sum = self.sums.binary_search_by_key(&index, |sum| sum.entry).ok();
-        let sum = sum.map(|at| Value::Counter(self.sums[at].sum));
+        let sum = self.sums.binary_search_by_key(&index, |sum| sum.entry).ok().map(|at| self.sums[at]);
+        let mut replaces = entry.replaces.clone();
+        replaces.extend(sum.and_then(|sum| sum.previous).into_iter().flatten());
+        replaces.dedup();
+        let sum = sum.map(|sum| Value::Counter(sum.sum));
         // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
         let value = sum.as_ref().or(entry.value.as_ref().filter(|_| !entry.is_add()));
         let EncodedValue { text, base64 } = value.map(|value| Encoding::Text.encode(value)).unwrap_or_default();
@@ -97,7 +100,7 @@ impl LoggedChange {
             base64,
             expires_at: entry.expiry.end().map(time),
             counter: sum.is_some(),
-            replaces: entry.replaces.iter().map(|dot| dot.to_string()).collect(),
+            replaces: replaces.iter().map(|dot| dot.to_string()).collect(),
         }
     }
 

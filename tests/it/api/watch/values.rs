@@ -36,3 +36,19 @@ async fn events_of_a_counter_have_the_sum_of_their_moment() {
         assert_eq!((entry["value"].as_str(), entry["counter"] == true), (sum, sum.is_some()));
     }
 }
+
+/// A client that keeps values by their dots must not end up with a sum for each node.
+#[tokio::test]
+async fn the_event_of_an_add_replaces_the_previous_sum() {
+    let cluster = Cluster::of(2).await;
+    let mut watch = Watch::open(&cluster.nodes[0], "?key=n").await;
+    watch.next("start").await;
+    let mut copy = Vec::new();
+    for node in [0, 1, 1, 0] {
+        cluster.all_reach(&patch(&cluster.nodes[node], json!({"add": {"n": 1}}), &[]).await.context()).await;
+        let change = watch.next("change").await.json();
+        copy.retain(|dot| !change["entries"][0]["replaces"].as_array().unwrap().contains(dot));
+        assert!(copy.is_empty(), "{change} leaves {copy:?}");
+        copy.push(change["dot"].clone());
+    }
+}
