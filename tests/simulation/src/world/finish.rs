@@ -38,6 +38,10 @@ impl World {
     }
 
     pub(super) fn poll(&mut self) {
+        // Clients may have a long backlog. A value that is written after the last skip would not be removed in time.
+        if self.needs_last_skip && !self.are_clients_idle() {
+            self.rest_by = self.now + REST;
+        }
         let awaits_removals = self.settings.is_extended && !self.needs_last_skip;
         let rests = self.rests() && (!awaits_removals || self.is_expiry_settled());
         if self.now < self.rest_by && !rests {
@@ -64,10 +68,14 @@ impl World {
         }
     }
 
+    fn are_clients_idle(&self) -> bool {
+        self.sessions.iter().all(|session| session.request.is_none())
+    }
+
     /// Whether no client waits, all nodes have the same ops, and these include the ops of processes with a duplicate
     /// node id.
     fn rests(&self) -> bool {
-        let idle = self.sessions.iter().all(|session| session.request.is_none());
+        let idle = self.are_clients_idle();
         let views: Option<Vec<_>> = self
             .machines
             .iter()
