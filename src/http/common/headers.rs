@@ -107,7 +107,7 @@ pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Prob
     uncompressed(headers)?;
     let mut types = headers.get_all(CONTENT_TYPE).iter();
     if let (Some(given), None) = (types.next(), types.next())
-        && given.to_str().is_ok_and(is_json)
+        && (given == "application/json" || given.to_str().is_ok_and(is_json))
     {
         return Ok(());
     }

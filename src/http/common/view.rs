@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -191,11 +191,11 @@ pub(crate) fn trace_id(op: &Op) -> Option<String> {
 
 /// Returns an answer with a JSON body that must not be cached.
 pub(crate) fn json(body: &impl Serialize) -> Response {
-    (
-        [(CONTENT_TYPE, HeaderValue::from_static("application/json")), (CACHE_CONTROL, NO_STORE)],
-        serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON"),
-    )
-        .into_response()
+    let bytes = serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON");
+    let mut response = Response::new(bytes.into());
+    response.headers_mut().insert(CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
+    response
 }
 
 /// Returns a JSON answer with a causal context.

@@ -1,6 +1,7 @@
 //! What all calls that write have in common: their headers and parameters, the waits, and the answer.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -21,6 +22,8 @@ use crate::replica::{AcceptedWrite, Change, IdempotentRequest, Key, Replaces, Tr
 /// Why the headers and parameters of a write can be refused.
 pub(super) const REFUSALS: &[Kind] =
     &[Kind::NotSupported, Kind::BadHeader, Kind::BadParameter, Kind::ContextNeeded, Kind::TooManyAcks];
+
+const MAX_DOT_CHARS: usize = 48;
 
 /// A write without its entries.
 pub(super) struct WriteRequest<'a> {
@@ -131,8 +134,11 @@ impl WriteOutcome {
     pub(super) fn answer(&self) -> Response {
         let results = self.results.as_deref();
         let sums = results.map(|results| &results.sums).filter(|sums| !sums.is_empty());
+        // `to_string` would grow its buffer twice.
+        let mut dot = String::with_capacity(MAX_DOT_CHARS);
+        write!(dot, "{}", self.dot).expect("writing to memory can't fail");
         self.answer_with(&WriteAnswer {
-            dot: self.dot.to_string(),
+            dot,
             context: &self.token,
             durable_on: &self.durable_on,
             values: sums.map(|sums| sums.iter().map(|(key, sum)| (&**key, sum.to_string())).collect()),
