@@ -2,6 +2,7 @@
 //! is trimmed in runs. A state transfer builds the merged state next to the current one, which it then replaces.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ const RUN_COMMITS: usize = 3;
 /// The records on a disk. A clone of it is a backup.
 #[derive(Clone, Debug, Default)]
 pub struct Volume {
-    keys: BTreeMap<Key, Vec<u8>>,
+    keys: BTreeMap<Key, Siblings>,
     log: BTreeMap<Dot, (u64, Arc<[u8]>)>,
     /// The runs of the log, oldest first. Commits are appended to the last.
     runs: VecDeque<Run>,
@@ -80,7 +81,7 @@ impl Volume {
                 if siblings.is_empty() {
                     self.keys.remove(key);
                 } else {
-                    self.keys.insert(key.clone(), format::siblings::encode(siblings));
+                    self.keys.insert(key.clone(), through_format(siblings));
                 }
             }
         }
@@ -127,8 +128,8 @@ impl Volume {
     }
 
     /// Keys that have a value, with their siblings.
-    pub fn states(&self) -> impl Iterator<Item = (&Key, Siblings)> {
-        self.keys.iter().map(|(key, bytes)| (key, format::siblings::decode(bytes).expect("as it was encoded")))
+    pub fn states(&self) -> impl Iterator<Item = (&Key, &Siblings)> {
+        self.keys.iter()
     }
 
     /// Encoded ops of these ranges in log order, at most `limit`. Trimmed ops are left out, but there must be no gap
@@ -189,8 +190,8 @@ impl Volume {
     /// Up to `limit` encoded keys after a key, and whether these are the last.
     pub fn chunk(&self, after: Option<&str>, limit: usize) -> (Vec<(String, Vec<u8>)>, bool) {
         let mut behind = self.keys.range::<str, _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        let chunk = behind.by_ref().take(limit).map(|(key, bytes)| (key.to_string(), bytes.clone())).collect();
-        (chunk, behind.next().is_none())
+        let chunk = behind.by_ref().take(limit).map(|(key, held)| (key.to_string(), format::siblings::encode(held)));
+        (chunk.collect(), behind.next().is_none())
     }
 
     /// Replaces the state with the merged one, after it applied the rest of the log. This is atomic.
@@ -210,20 +211,22 @@ impl Volume {
     }
 }
 
+/// Returns the siblings as a read of their record does. Keys are read far more often than written.
+fn through_format(siblings: &Siblings) -> Siblings {
+    format::siblings::decode(&format::siblings::encode(siblings)).expect("as it was encoded")
+}
+
 impl KeyStates for Volume {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        match self.keys.get(key) {
-            Some(bytes) => format::siblings::decode(bytes).map_err(|error| Unreadable(error.to_string())),
-            None => Ok(Siblings::default()),
-        }
+        Ok(self.keys.get(key).cloned().unwrap_or_default())
     }
 }
 
 /// The merge of a peer's state with the volume's own, built next to the current state.
 pub struct StateBuilder {
     /// The volume's keys when the merge began.
-    own: BTreeMap<Key, Vec<u8>>,
-    keys: BTreeMap<Key, Vec<u8>>,
+    own: BTreeMap<Key, Siblings>,
+    keys: BTreeMap<Key, Siblings>,
     incoming: IncomingState,
 }
 
@@ -246,13 +249,12 @@ impl StateBuilder {
         let from = self.incoming.through().map_or(Bound::Unbounded, Bound::Excluded);
         let own = self.own.range::<str, _>((from, Bound::Unbounded));
         let own = own.take_while(|(key, _)| through.is_none_or(|through| &***key <= through));
-        let own = own.map(|(key, bytes)| Ok((key.clone(), format::siblings::decode(bytes)?)));
+        let own = own.map(|(key, siblings)| Ok((key.clone(), siblings.clone())));
         let built = &mut self.keys;
-        let merged = self.incoming.merge(own, keys, through, |key, siblings| {
-            built.insert(key, format::siblings::encode(&siblings));
+        let Ok(()) = self.incoming.merge::<Infallible>(own, keys, through, |key, siblings| {
+            built.insert(key, through_format(&siblings));
             Ok(())
         });
-        merged.unwrap_or_else(|error: format::FormatError| panic!("as it was encoded: {error}"));
     }
 
     /// Applies the ops that were logged since the merge began.
@@ -261,11 +263,10 @@ impl StateBuilder {
         for (position, _, bytes) in volume.log_after(self.incoming.position()) {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {
-                let siblings = self.keys.remove(&entry.key).map(|bytes| format::siblings::decode(&bytes));
-                let mut siblings = siblings.transpose().expect("as it was encoded").unwrap_or_default();
+                let mut siblings = self.keys.remove(&entry.key).unwrap_or_default();
                 self.incoming.apply(position, &op, entry, &mut siblings);
                 if !siblings.is_empty() {
-                    self.keys.insert(entry.key.clone(), format::siblings::encode(&siblings));
+                    self.keys.insert(entry.key.clone(), through_format(&siblings));
                 }
             }
             self.incoming.advance(&op);

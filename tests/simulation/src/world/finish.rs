@@ -108,7 +108,7 @@ impl World {
     fn note_final(&mut self, node: usize) {
         let volume = &self.machines[node].volume;
         let recovered = volume.recover();
-        let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(&siblings, 2).shown));
+        let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(siblings, 2).shown));
         let ancestry =
             recovered.ancestry.iter().map(|(of, parents)| (origin(of), parents.iter().copied().map(dot).collect()));
         self.record.history.push(Event::Final(Final {
