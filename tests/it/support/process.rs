@@ -85,6 +85,7 @@ impl Launch {
         fs::create_dir_all(&self.directory).unwrap();
         let log_path = self.directory.join(format!("{}.log", self.port));
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
+        let earlier_log_bytes = log.metadata().unwrap().len() as usize;
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
         let child = node(program, &self.wrapper)
             .args(&self.arguments)
@@ -98,7 +99,7 @@ impl Launch {
             [] => Api::new(self.port),
             authorities => Api::over_tls(self.port, authorities),
         };
-        Process { child, log_path, api }
+        Process { child, log_path, earlier_log_bytes, api }
     }
 
     pub(crate) async fn start_ready(&self) -> Process {
@@ -148,6 +149,7 @@ fn clone(file: &File) -> File {
 pub(crate) struct Process {
     child: Child,
     log_path: PathBuf,
+    earlier_log_bytes: usize,
     pub(crate) api: Api,
 }
 
@@ -225,6 +227,10 @@ impl Process {
     pub(crate) async fn terminate(mut self) -> (ExitStatus, Duration) {
         self.signal("TERM");
         self.ended().await
+    }
+
+    pub(crate) fn log_of_this_start(&self) -> String {
+        self.log().split_off(self.earlier_log_bytes)
     }
 
     /// Returns the log of all starts so far.

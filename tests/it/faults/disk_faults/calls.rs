@@ -122,11 +122,10 @@ async fn prepared(at_once: &Semaphore) -> Disk {
 async fn fails(disk: &mut Disk, kind: Kind, number: usize, paths: &[PathBuf]) -> bool {
     let trace = disk.beside("trace");
     let mut node = disk.launch.clone().under(strace(kind, number, paths, &trace)).start();
-    let before = node.log().len();
     let mut wrote = Vec::new();
     match node.until_ready_or_ended().await {
         Some(status) => {
-            let log = node.log()[before..].to_owned();
+            let log = node.log_of_this_start();
             assert_eq!(status.code(), Some(1), "{kind:?} {number}: {log}");
             // If `statx` fails, a library may believe that a file does not exist. The node then fails later, with
             // another error.
@@ -143,7 +142,7 @@ async fn fails(disk: &mut Disk, kind: Kind, number: usize, paths: &[PathBuf]) ->
             told(disk, &node, kind, &wrote).await;
         }
     }
-    let log = node.log()[before..].to_owned();
+    let log = node.log_of_this_start();
     let id = node.id();
     node.kill();
     assert!(!log.contains("panicked"), "{kind:?} {number}: {log}");

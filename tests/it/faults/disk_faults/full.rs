@@ -55,11 +55,10 @@ async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
 
         // The disk is still full: the node answers reads, or says why it can't start.
         let mut node = disk.launch.start();
-        let before = node.log().len();
         match node.until_ready_or_ended().await {
             None => assert!(disk.reads(&node.api).await),
             Some(status) => {
-                let log = node.log()[before..].to_owned();
+                let log = node.log_of_this_start();
                 assert!(status.code() == Some(1) && log.contains("No space left on device"), "{status}: {log}");
             }
         }
