@@ -90,6 +90,7 @@ export class Feed {
     this.#cursor = null;
     this.#note = "";
     this.#refused = null;
+    this.#up = false;
     if (!this.#paused) this.#stream.reopen();
     this.#draw();
   }
@@ -97,7 +98,7 @@ export class Feed {
   #toggle() {
     this.#paused = !this.#paused;
     this.#pause.textContent = this.#paused ? "Resume" : "Pause";
-    if (this.#paused) this.#stream.close();
+    if (this.#paused) this.hide();
     else this.#stream.open();
     this.#draw();
   }
@@ -155,8 +156,8 @@ function item({ dot, node, written_at, entries }) {
 
 /** Shows an expiry without a countdown, because the feed does not learn of touches. */
 function entry(change) {
-  const { key, value, base64, expires_at, replaces } = change;
+  const { key, value, base64, expires_at, counter, replaces } = change;
   return h("p", { class: "entry" }, keyLink(key), value === null && !base64 ? h("i", { class: "muted" }, " deleted") : [" = ", content(change)],
     expires_at ? h("small", { class: "muted" }, " set to expire at ", when(expires_at)) : null,
-    replaces.length > 1 ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
+    replaces.length > 1 && !counter ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
 }
