@@ -1,4 +1,4 @@
-//! The accept loop: serves the connections of clients and of peers with a router.
+//! The accept loop: serves the connections of clients and of peers in HTTP, or in another [`WireProtocol`].
 //!
 //! Promises: connections, the size and duration of request heads, and the time to take an answer are limited. If there
 //! are too many connections, the next one gets an answer that says so. A stop ends in bounded time. A client that does
@@ -7,6 +7,7 @@
 
 mod close_unread;
 mod files;
+mod http;
 mod local;
 mod metrics;
 mod refusal;
@@ -16,34 +17,32 @@ mod tls;
 mod workers;
 mod write_deadline;
 
-use std::future::{pending, poll_fn};
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use self::refusal::{TOO_MANY, refuse};
+use self::refusal::refuse;
 use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
 use crate::security::tls::Acceptor;
 pub use files::raise_open_files;
+pub use http::serve;
 pub use local::LocalFilter;
 pub use metrics::ListenerMetrics;
+pub use refusal::ConnectionRefusal;
 pub use workers::Workers;
 
 /// The limits and parts of a listener.
 #[derive(Clone, Debug)]
 pub struct ListenOptions {
-    /// Open connections at a time. The next one gets a `503` and is closed.
+    /// Open connections at a time. The next one gets a refusal and is closed.
     pub max_connections: usize,
     /// How long a connection may be idle. A request's head counts as idle time until it is complete, so a client that
     /// sends it slowly holds the connection no longer than one that sends nothing.
@@ -57,11 +56,11 @@ pub struct ListenOptions {
     pub write_timeout: Duration,
     /// How long requests under way may take to finish after the listener stops.
     pub stop_grace: Duration,
-    /// The threads that serve the connections; without them, the runtime that calls [`serve`].
+    /// The threads that serve the connections; without them, the runtime that calls [`serve_protocol`].
     pub workers: Option<Arc<Workers>>,
     /// Accepts connections on these addresses of this machine only.
     pub only_local: Option<LocalFilter>,
-    /// Provides the TLS configuration; without it, the listener speaks plain HTTP.
+    /// Provides the TLS configuration; without it, connections are not encrypted.
     pub tls: Option<Acceptor>,
     pub metrics: ListenerMetrics,
 }
@@ -90,28 +89,38 @@ pub struct ListenerEnd {
     pub cut: usize,
 }
 
-/// The read buffer of a connection: limits the memory that a client takes if it sends faster than its handler reads.
-const BUFFER_BYTES: usize = 64 * 1024;
-
 /// For how long, and how much, the listener reads and discards after the last answer if the client still sends. Closing
 /// at once would reset the connection, and the client could lose the answer.
 const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: u64 = 16 * 1024 * 1024;
 
-/// How many connections can get the `503` at a time. Beyond that, a connection is closed without an answer.
+/// How many connections can get a refusal at a time. Beyond that, a connection is closed without an answer.
 const MAX_REFUSALS: usize = 256;
 
-/// Serves `router` on `listener` until `shutdown` is ready. Then stops accepting, gives requests under way
+/// What a listener speaks on its connections.
+pub trait WireProtocol: Clone + Send + Sync + 'static {
+    /// Returns the only answer on a connection that is not served.
+    fn refusal(why: ConnectionRefusal) -> String;
+
+    /// Serves a connection until it ends. Once `closing` is ready, finishes the request under way and returns.
+    fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        closing: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = ()> + Send;
+}
+
+/// Serves `protocol` on `listener` until `shutdown` is ready. Then stops accepting, gives requests under way
 /// [`ListenOptions::stop_grace`] to finish, and returns.
-pub async fn serve(
+pub async fn serve_protocol<P: WireProtocol>(
     listener: TcpListener,
-    router: Router,
+    protocol: P,
     options: ListenOptions,
     shutdown: impl Future<Output = ()>,
 ) -> ListenerEnd {
     let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
     let (stop, stopping) = watch::channel(false);
-    let server = HttpServer::new(router, options.clone(), stopping);
+    let server = Server { protocol, options: options.clone(), stopping };
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     loop {
@@ -151,7 +160,7 @@ pub async fn serve(
             let Ok(permit) = refusals.clone().try_acquire_owned() else { continue };
             tokio::spawn(async move {
                 let _permit = permit;
-                refuse(stream, &TOO_MANY).await;
+                refuse(stream, P::refusal(ConnectionRefusal::TooMany)).await;
             });
         }
     }
@@ -165,27 +174,13 @@ pub async fn serve(
 }
 
 #[derive(Clone)]
-struct HttpServer {
-    http: http1::Builder,
-    router: Router,
+struct Server<P> {
+    protocol: P,
     options: ListenOptions,
     stopping: watch::Receiver<bool>,
 }
 
-impl HttpServer {
-    fn new(router: Router, options: ListenOptions, stopping: watch::Receiver<bool>) -> Self {
-        let mut http = http1::Builder::new();
-        // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client
-        // is gone only when it writes the answer. Until then, the request counts as under way, like the work that it
-        // caused.
-        http.half_close(true)
-            .timer(TokioTimer::new())
-            .header_read_timeout(options.idle_timeout)
-            .max_header_size(options.max_head_bytes)
-            .max_buf_size(BUFFER_BYTES.max(options.max_head_bytes));
-        Self { http, router, options, stopping }
-    }
-
+impl<P: WireProtocol> Server<P> {
     async fn connection(mut self, stream: TcpStream) {
         if let Some(only) = &self.options.only_local
             && !only.allows(&stream).await
@@ -200,7 +195,7 @@ impl HttpServer {
         };
         let (config, replaced) = acceptor.begin();
         let handshake = tokio::select! {
-            handshake = tls::begin(stream, config, write_timeout, self.options.handshake_timeout) => handshake,
+            handshake = tls::begin::<P>(stream, config, write_timeout, self.options.handshake_timeout) => handshake,
             _ = self.stopping.wait_for(|stop| *stop) => return,
         };
         match handshake {
@@ -211,26 +206,14 @@ impl HttpServer {
     }
 
     /// Serves requests until either side ends the connection, this node stops, or the TLS configuration is replaced.
-    async fn serve(mut self, stream: impl Connection, replaced: impl Future<Output = ()>) {
-        let service = service_fn(|request| close_unread::answer(self.router.clone(), request));
-        let mut connection = self.http.serve_connection(TokioIo::new(stream), service);
+    async fn serve(mut self, mut stream: impl Connection, replaced: impl Future<Output = ()> + Send) {
         let closing = async {
             tokio::select! {
                 _ = self.stopping.wait_for(|stop| *stop) => {}
                 () = replaced => {}
             }
         };
-        // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has answered if it could,
-        // and a log line for each client would flood the log.
-        let _: Result<(), hyper::Error> = tokio::select! {
-            biased;
-            ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => ended,
-            () = closing => {
-                std::pin::Pin::new(&mut connection).graceful_shutdown();
-                poll_fn(|cx| connection.poll_without_shutdown(cx)).await
-            }
-        };
-        let stream = connection.into_parts().io.into_inner();
+        self.protocol.serve(&mut stream, closing).await;
         if stream.transport().is_stuck {
             // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
             let _ = stream.transport().stream.set_zero_linger();
@@ -241,7 +224,7 @@ impl HttpServer {
 }
 
 /// A connection that requests arrive on, with or without TLS.
-trait Connection: AsyncRead + AsyncWrite + Unpin {
+trait Connection: AsyncRead + AsyncWrite + Unpin + Send {
     fn transport(&self) -> &WriteDeadline;
 }
 

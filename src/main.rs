@@ -1,7 +1,9 @@
 //! Starts the parts of a node, each with its own options from the configuration, and stops them in order. Only wiring.
 
+mod servers;
+
 use std::io::{self, IsTerminal};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -11,27 +13,26 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use causeway::cli;
-use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, PeerListen, SETTINGS};
-use causeway::console;
+use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
 use causeway::http::{self, HttpOptions};
-use causeway::listen::{self, ListenOptions, ListenerEnd, LocalFilter, Workers};
-use causeway::node::{self, AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
-use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics, watches, watches::LimitWatch};
+use causeway::listen::Workers;
+use causeway::node::{self, AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
+use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics};
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
 use causeway::replica::{ReplicaOptions, Seed};
 use causeway::replication::{self, EndpointOptions, SenderOptions};
 use causeway::security::secrets;
-use causeway::security::tls::ActiveTls;
 use causeway::signals::Signals;
 use causeway::storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use futures_util::future::join_all;
 use prometheus::Registry;
-use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{Instrument, error, info, info_span, warn};
+
+use self::servers::{ListenerTask, ServerParts, bind, http_options, serve};
 
 /// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
 /// CPU time.
@@ -263,142 +264,6 @@ fn metrics_options(config: &Config) -> MetricsOptions {
     }
 }
 
-/// The listener for clients and, if peers have an address of their own, the one for peers.
-struct Listeners {
-    clients: TcpListener,
-    peers: Option<(TcpListener, Option<LocalFilter>)>,
-}
-
-async fn bind(config: &Config) -> Result<Listeners, StartError> {
-    let clients = bind_to(config.listen).await?;
-    let peers = match &config.peer_listen {
-        PeerListen::WithClients => None,
-        PeerListen::Address { address, subnet } => Some((bind_to(*address).await?, subnet.map(LocalFilter::Subnet))),
-        PeerListen::Name { host, port } => {
-            // Listens on all addresses of IPv6 and IPv4, or of IPv4 alone if there is no IPv6.
-            let listener = match bind_to((Ipv6Addr::UNSPECIFIED, *port).into()).await {
-                Ok(listener) => listener,
-                Err(_) => bind_to((Ipv4Addr::UNSPECIFIED, *port).into()).await?,
-            };
-            Some((listener, Some(LocalFilter::name(host))))
-        }
-    };
-    Ok(Listeners { clients, peers })
-}
-
-async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
-    TcpListener::bind(address).await.map_err(|source| StartError::Listen { address, source })
-}
-
-type ListenerTask = JoinHandle<ListenerEnd>;
-
-/// The running parts of a node that its listeners use.
-struct ServerParts<'a> {
-    node: &'a NodeHandle,
-    registry: &'a Registry,
-    api: HttpOptions,
-    endpoint: EndpointOptions,
-    tls: ActiveTls,
-    stop: &'a watch::Sender<bool>,
-    workers: &'a Arc<Workers>,
-}
-
-fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -> Vec<ListenerTask> {
-    let ServerParts { node, registry, api, endpoint, tls, stop, workers } = parts;
-    let mut limits = request_limits(node.clone(), api.metrics.clone());
-    let clients = http::router(node.clone(), api).merge(console::router());
-    let peers = replication::router(node.clone(), endpoint);
-    let max_connections = max_connections(config, 1 + usize::from(listeners.peers.is_some()));
-    let mut listen = |listener, router, only_local, tls, whose: &'static str| {
-        let workers = Some(workers.clone());
-        let connections = listen::ListenerMetrics::register(registry, whose);
-        limits.push(connection_limit(whose, connections.clone()));
-        let stop_grace = REQUESTS_GRACE;
-        let metrics = connections;
-        let idle_timeout = Duration::from_millis(config.keep_alive_ms);
-        let options = ListenOptions {
-            idle_timeout,
-            stop_grace,
-            workers,
-            only_local,
-            tls,
-            metrics,
-            max_connections,
-            ..ListenOptions::default()
-        };
-        let mut stopping = stop.subscribe();
-        let shutdown = async move {
-            // An error means that the sender was dropped. That is a stop, too.
-            let _ = stopping.wait_for(|stop| *stop).await;
-        };
-        tokio::spawn(listen::serve(listener, router, options, shutdown))
-    };
-    let servers = match listeners.peers {
-        None => vec![listen(listeners.clients, clients.merge(peers), None, tls.clients(), "clients")],
-        Some((listener, only_local)) => vec![
-            listen(listeners.clients, clients, None, tls.clients(), "clients"),
-            listen(listener, peers, only_local, tls.peers(), "peers"),
-        ],
-    };
-    // This task ends with the runtime.
-    tokio::spawn(watches::watch(limits, node.clone()));
-    servers
-}
-
-/// Open files reserved for the data, for connections to peers, and for connections that are being refused.
-const OTHER_FILES: u64 = 512;
-
-/// Returns how many connections each listener may have: the configured number, or fewer if this process may not open
-/// enough files.
-fn max_connections(config: &Config, listeners: usize) -> usize {
-    let wanted = config.max_connections;
-    let files = listen::raise_open_files();
-    let possible = usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX) / listeners;
-    if possible < wanted {
-        warn!("this process may open {files} files: {possible} connections may be open at once, not {wanted}");
-    }
-    // Allow a few connections even if the limit leaves no room: a node that may run out of files is better than one
-    // that refuses everybody.
-    wanted.min(possible.max(16))
-}
-
-fn request_limits(node: NodeHandle, requests: http::HttpMetrics) -> Vec<LimitWatch> {
-    let answers = requests.clone();
-    vec![
-        LimitWatch {
-            what: "bytes of answers are not taken, or requests for many keys are under way",
-            refused: Box::new(move || answers.refused_answers()),
-        },
-        LimitWatch {
-            what: "requests wait for the disk",
-            refused: Box::new(move || node.inspector().status().refused_requests),
-        },
-        LimitWatch { what: "bytes of requests are in memory", refused: Box::new(move || requests.refused_bodies()) },
-    ]
-}
-
-fn connection_limit(whose: &'static str, connections: listen::ListenerMetrics) -> LimitWatch {
-    let what = if whose == "peers" { "connections of peers are open" } else { "connections are open" };
-    LimitWatch { what, refused: Box::new(move || connections.refused_connections()) }
-}
-
-fn http_options(config: &Config) -> HttpOptions {
-    let mut limits = http::HttpLimits {
-        key_bytes: config.limits.key_bytes,
-        value_bytes: config.limits.value_bytes,
-        request_bytes: config.limits.request_bytes,
-        entries: config.limits.entries,
-        bodies_bytes: config.max_bodies_bytes,
-        answers_bytes: config.max_answers_bytes,
-        ..http::HttpLimits::default()
-    };
-    limits.bodies_bytes = limits.bodies_bytes.max(limits.largest_request_bytes());
-    let hosts = http::AllowedHosts::new(config.hosts.iter().map(String::as_str));
-    let traces_url = config.traces_url.clone();
-    let resolve = if config.shows_newest { http::Resolve::Newest } else { http::Resolve::Arrival };
-    HttpOptions { limits, hosts, resolve, traces_url, revision: REVISION, ..HttpOptions::default() }
-}
-
 fn banner(config: &Config) {
     let peers: Vec<&str> = config.peers.iter().map(|peer| peer.url.as_str()).collect();
     info!(
@@ -407,6 +272,7 @@ fn banner(config: &Config) {
         node = config.node.0,
         cluster = config.cluster,
         listen = %config.listen,
+        redis_listen = config.redis_listen.map(tracing::field::display),
         peer_listen = %config.peer_listen,
         peers = peers.join(","),
         data_dir = %absolute(&config.data_dir).display(),

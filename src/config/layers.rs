@@ -63,6 +63,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("peers", None, "All nodes, including this one: 0=http://node0.replication:7000,1=http://... (or https://)"),
     setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are refused"),
     setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
+    setting("redis_listen", None, "Address and port for clients of the Redis protocol [default: none]"),
     setting("peer_listen", None, "Address or name, and port, for other nodes [default: the clients' port]"),
     setting("peer_subnet", None, "Accept peers only at local addresses in this range, such as 172.31.0.0/16"),
     setting(
@@ -101,7 +102,8 @@ pub const SETTINGS: &[Setting] = &[
         Some("120000"),
         "How long a client's connection may be idle; must be longer than in load balancers and connection pools",
     ),
-    setting("max_connections", Some("4096"), "Maximum open connections on each port"),
+    setting("max_connections", Some("4096"), "Maximum open connections on each HTTP port"),
+    setting("redis_max_connections", Some("10240"), "Maximum open connections on the Redis port"),
     setting("min_free_bytes", Some("1073741824"), "Disk reserve: with less free space, writes are refused; 0: none"),
     setting(
         "log_max_bytes",

@@ -45,6 +45,8 @@ pub struct Config {
     pub removed: BTreeSet<NodeId>,
     /// The address at which this node serves clients.
     pub listen: SocketAddr,
+    /// The address at which this node speaks the Redis protocol, if it does.
+    pub redis_listen: Option<SocketAddr>,
     pub peer_listen: PeerListen,
     /// The directory with this node's data.
     pub data_dir: PathBuf,
@@ -60,8 +62,9 @@ pub struct Config {
     pub shows_newest: bool,
     /// How long a client's connection may be idle, in milliseconds.
     pub keep_alive_ms: u64,
-    /// How many connections each listener may have.
+    /// How many connections each HTTP listener may have.
     pub max_connections: usize,
+    pub redis_max_connections: usize,
     /// How many bytes the bodies of all requests in progress may have together.
     pub max_bodies_bytes: usize,
     /// How many bytes of large answers may wait for clients to read them.
@@ -167,6 +170,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::cluster);
     let listen = take_listen(values);
+    let redis_listen = values.optional_text("redis_listen", parse::address).flatten();
     let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
@@ -177,7 +181,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let tls = tls::take(values);
     let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
-        protection.check(values, listen, peer_listen.as_ref(), tls);
+        protection.check(values, listen, redis_listen, peer_listen.as_ref(), tls);
     }
     let peers = peers::take(values, node, own_port, tls.as_ref());
     let removed = peers::take_removed(values, node, peers.as_deref());
@@ -194,6 +198,8 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
+        redis_listen,
+        redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
         max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
         max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),

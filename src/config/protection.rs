@@ -56,6 +56,7 @@ impl Protection {
         &self,
         values: &mut MergedValues,
         listen: Option<SocketAddr>,
+        redis: Option<SocketAddr>,
         peers: Option<&PeerListen>,
         tls: &TlsSettings,
     ) {
@@ -64,8 +65,10 @@ impl Protection {
         let is_protected = self.secrets.is_some() || (tls::requires_peer_certificates(tls) && only_clients);
         let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);
         let clients = listen.filter(|listen| !clients_allowed && !is_local(*listen)).map(|listen| listen.to_string());
+        let redis_allowed = is_protected || self.tokens.is_some();
+        let redis = redis.filter(|listen| !redis_allowed && !is_local(*listen)).map(|listen| listen.to_string());
         let peers = peers.filter(|listen| !is_protected && !are_local(listen)).map(PeerListen::to_string);
-        for (key, address) in [("listen", clients), ("peer_listen", peers)] {
+        for (key, address) in [("listen", clients), ("redis_listen", redis), ("peer_listen", peers)] {
             let Some(address) = address else { continue };
             if self.insecure {
                 let warning = "anybody who can connect can read and write all keys, and can act as a peer";

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
+use axum::Router;
 use axum::body::Bytes;
 use axum::routing::{get, post};
 use tokio::sync::{Notify, oneshot};

@@ -9,9 +9,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::server::TlsStream;
 
-use super::refusal::{TLS_NEEDED, refuse};
+use super::refusal::{ConnectionRefusal, refuse};
 use super::write_deadline::WriteDeadline;
-use super::{Connection, linger};
+use super::{Connection, WireProtocol, linger};
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -32,7 +32,7 @@ pub(super) enum AcceptedStream {
 }
 
 /// Performs the handshake, which may take `within`. `write_timeout` is passed to [`WriteDeadline`].
-pub(super) async fn begin(
+pub(super) async fn begin<P: WireProtocol>(
     stream: TcpStream,
     config: Arc<ServerConfig>,
     write_timeout: Duration,
@@ -44,7 +44,7 @@ pub(super) async fn begin(
             return AcceptedStream::Closed;
         }
         if first[0] != HANDSHAKE {
-            refuse(stream, &TLS_NEEDED).await;
+            refuse(stream, P::refusal(ConnectionRefusal::TlsNeeded)).await;
             return AcceptedStream::HandshakeFailed;
         }
         // The deadline must be below TLS, where it sees all bytes that are sent.

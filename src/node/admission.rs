@@ -94,6 +94,18 @@ pub struct Permit {
 }
 
 impl Permit {
+    /// Adds bytes to the request. After a refusal, the request must end.
+    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
+        let admission = &self.admission;
+        self.bytes += bytes;
+        let all_bytes = admission.bytes.fetch_add(bytes, Relaxed) + bytes;
+        if all_bytes > admission.limit.bytes && all_bytes > self.bytes {
+            admission.refused.fetch_add(1, Relaxed);
+            return Err(Overloaded { requests: admission.requests(), bytes: all_bytes });
+        }
+        Ok(())
+    }
+
     /// Frees the place, and records whether the answer was late.
     pub(super) fn answered(self, now: Instant) {
         let Admission { limit, may_wait, late_since, .. } = &*self.admission;

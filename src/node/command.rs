@@ -8,12 +8,16 @@ use super::admission::Permit;
 use super::draining::OpenWrite;
 use super::replies::{ReplyBatches, ReplySender};
 use super::state_transfer::TransferProgress;
+use super::transaction::Transaction;
 use crate::causality::VersionVector;
 use crate::replica::{AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, Write, WriteError};
 use crate::storage::{StateBuilder, StorageError};
 
+pub(super) type WriteReply = Result<AcceptedWrite, WriteError>;
+
 pub(super) enum Command {
-    Write(Write, AdmittedRequest<Result<AcceptedWrite, WriteError>>),
+    Write(Write, AdmittedRequest<WriteReply>),
+    Transaction(Transaction, AdmittedRequest<WriteReply>),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
     /// An input that needs no reply. The owner passes it to the replica unchanged.
     Input(Input),

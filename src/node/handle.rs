@@ -1,15 +1,15 @@
-//! [`NodeHandle`]: how `http` and `replication` write to a node and read from it. `waiting`, `draining`, `expiry`
-//! and `state_transfer` add the methods for their subjects.
+//! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
+//! `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::admission::{Admission, Overloaded, Permit};
-use super::command::{AdmittedRequest, Command};
+use super::command::{AdmittedRequest, Command, WriteReply};
 use super::disk_reserve::{DiskReserve, DiskReserveReached};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
@@ -19,7 +19,7 @@ use super::state_transfer::{TransferReceiver, Transfers};
 use super::versions::OlderPeer;
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{
-    AcceptedWrite, Input, Key, LinkId, OpRange, Push, PushAnswer, Rejection, Value, View, Write, WriteError,
+    AcceptedWrite, Change, Input, Key, LinkId, OpRange, Push, PushAnswer, Rejection, Value, View, Write, WriteError,
 };
 use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
 
@@ -113,19 +113,24 @@ impl NodeHandle {
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        if write.entries.iter().any(|(_, change)| change.is_extended()) {
-            self.check_peer_versions()?;
-        }
-        let bytes = write.entries.iter().map(|(key, change)| size(key, change.value())).sum();
+        self.check_peers_can_read(&write.entries)?;
+        let outcome = self.submit(size_of_changes(&write.entries), |request| Command::Write(write, request))?;
+        Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
+    }
+
+    /// Admits a write of `bytes`, and sends it to the owner thread.
+    pub(super) fn submit(
+        &self,
+        bytes: usize,
+        command: impl FnOnce(AdmittedRequest<WriteReply>) -> Command,
+    ) -> Result<oneshot::Receiver<WriteReply>, SubmitError> {
         let permit = self.reserve(bytes)?;
         let under_way = Some(self.shared.gate.enter()?);
         self.take_disk_space(bytes)?;
         let (reply, outcome) = ReplySender::here();
-        self.shared
-            .commands
-            .send(Command::Write(write, AdmittedRequest { reply, permit, under_way }))
-            .map_err(|_| SubmitError::Stopping)?;
-        Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
+        let command = command(AdmittedRequest { reply, permit, under_way });
+        self.shared.commands.send(command).map_err(|_| SubmitError::Stopping)?;
+        Ok(outcome)
     }
 
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
@@ -200,6 +205,10 @@ impl NodeHandle {
     pub fn view(&self) -> Arc<View> {
         self.shared.view.borrow().clone()
     }
+}
+
+pub(super) fn size_of_changes(changes: &[(Key, Change)]) -> usize {
+    changes.iter().map(|(key, change)| size(key, change.value())).sum()
 }
 
 fn size(key: &Key, value: Option<&Value>) -> usize {

@@ -3,7 +3,7 @@
 //! [`start()`] runs two threads. The *owner* takes commands, passes them to the replica and carries out its effects; it
 //! waits for the disk only to read key states. The *committer* makes staged writes durable. All writes that are staged
 //! during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in one
-//! batch to each thread that serves requests ([`deliver_replies`]). `http` and `replication` use the node through
+//! batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node through
 //! [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
@@ -28,6 +28,7 @@ mod start;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod trimming;
 mod versions;
 mod waiting;
@@ -43,6 +44,7 @@ pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
+pub use transaction::KeyReader;
 pub use versions::OlderPeer;
 pub use waiting::{NotReached, OriginGap};
 

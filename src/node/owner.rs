@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::command::{AdmittedRequest, Command, WorkOutcome};
+use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::history::History;
 use super::observer::Observer;
@@ -20,8 +20,8 @@ use super::versions::PeerVersions;
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
-    AcceptedWrite, Append, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica,
-    RequestId, SendOrder, TICK_MS, View, WriteError,
+    Append, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId, SendOrder,
+    TICK_MS, View, Write,
 };
 use crate::storage::{Damage, StateBuilder, Storage, StorageError};
 
@@ -60,7 +60,7 @@ pub(super) struct InProgress {
     /// The known damage of the store at the last check.
     damage: Damage,
     next_request: u64,
-    writes: BTreeMap<RequestId, AdmittedRequest<Result<AcceptedWrite, WriteError>>>,
+    writes: BTreeMap<RequestId, AdmittedRequest<WriteReply>>,
     pushes: BTreeMap<RequestId, AdmittedRequest<Result<PushAnswer, Rejection>>>,
     batches: ReplyBatches,
 }
@@ -103,14 +103,19 @@ impl Owner {
         match command {
             // If a stopping node took more requests, a busy one would never stop. Dropping the command tells the
             // requester that the node is stopping.
-            Command::Write(..) | Command::Push(..) | Command::Install { .. } if self.waiting.stopping => {}
-            Command::Write(..) | Command::Push(..) if self.waiting.installation.is_some() => {
+            Command::Write(..) | Command::Transaction(..) | Command::Push(..) | Command::Install { .. }
+                if self.waiting.stopping => {}
+            Command::Write(..) | Command::Transaction(..) | Command::Push(..)
+                if self.waiting.installation.is_some() =>
+            {
                 self.waiting.held_back.push_back(command);
             }
-            Command::Write(write, waiting) => {
-                let request = self.name_request();
-                self.waiting.writes.insert(request, waiting);
-                self.feed(Input::Write { request, write });
+            Command::Write(write, waiting) => self.write(self.now(), write, waiting),
+            Command::Transaction(decide, mut waiting) => {
+                let now = self.now();
+                if let Some(write) = decide(self.replica.staged_state(now), &mut waiting.permit) {
+                    self.write(now, write, waiting);
+                }
             }
             Command::Push(push, waiting) => {
                 let request = self.name_request();
@@ -134,6 +139,12 @@ impl Owner {
             }
             Command::Stop => self.waiting.stopping = true,
         }
+    }
+
+    fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
+        let request = self.name_request();
+        self.waiting.writes.insert(request, waiting);
+        self.feed_at(now, Input::Write { request, write });
     }
 
     fn trimmed(&mut self, outcome: Result<VersionVector, StorageError>) {
@@ -260,9 +271,13 @@ impl Owner {
     }
 
     fn feed(&mut self, input: Input) {
+        self.feed_at(self.now(), input);
+    }
+
+    fn feed_at(&mut self, now: Now, input: Input) {
         // Writes and ticks change the view only if they change the list of duplicate node ids.
         let publish = !matches!(input, Input::Write { .. } | Input::Tick);
-        let effects = self.replica.handle(self.now(), input, &*self.storage);
+        let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
         if publish {
             // The view is published before the replies go out: a client that was told of its write must find it.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::NodeHandle;
 use crate::causality::NodeId;
-use crate::replica::{Feature, LinkView, Protocol, View};
+use crate::replica::{Change, Feature, Key, LinkView, Protocol, View};
 use crate::storage::StoredVersions;
 
 /// How long a node with a new directory waits to hear a peer, before it takes its cluster for a new one.
@@ -29,9 +29,9 @@ pub struct OlderPeer {
 }
 
 impl NodeHandle {
-    /// Checks that all peers can read an extended op. Once this node holds one, refusing others would help no peer.
-    pub(super) fn check_peer_versions(&self) -> Result<(), OlderPeer> {
-        if self.shared.is_extended.load(Ordering::Relaxed) {
+    /// Checks that all peers can read the op. Once this node holds an extended op, refusing others would help no peer.
+    pub(super) fn check_peers_can_read(&self, changes: &[(Key, Change)]) -> Result<(), OlderPeer> {
+        if self.shared.is_extended.load(Ordering::Relaxed) || !changes.iter().any(|(_, change)| change.is_extended()) {
             return Ok(());
         }
         let stored = self.shared.storage.versions();

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::NodeHandle;
 use crate::causality::{Dot, NodeId, VersionVector};
-use crate::replica::View;
+use crate::replica::{LinkView, View};
 
 /// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
@@ -74,6 +74,15 @@ impl NodeHandle {
         let own = self.shared.members.own;
         self.until(wait, |view| holders(view, own, dot).len() >= count).await;
         holders(&self.shared.view.borrow(), own, dot)
+    }
+
+    /// Returns how many other nodes have the op on disk; without an op, how many answer.
+    pub fn peers_with(view: &View, dot: Option<Dot>) -> usize {
+        let has = |link: &&LinkView| match (&link.vector, dot) {
+            (Some(vector), Some(dot)) => view.ancestry.covers(vector, dot),
+            (vector, _) => vector.is_some() && link.away_since.is_none(),
+        };
+        view.links.iter().filter(has).count()
     }
 
     /// Waits for a condition on the view. Returns whether it came true in time.

@@ -11,6 +11,7 @@ mod conformance;
 mod damage;
 mod disk;
 mod error;
+mod fetch_size;
 mod files;
 mod holds;
 mod memory;
@@ -20,6 +21,7 @@ pub use damage::Damage;
 pub use disk::{DirectoryBuilder, DiskOptions, DiskStorage};
 pub use error::{OpenError, StorageError};
 
+pub(crate) use fetch_size::{FetchSize, MAX_STEP};
 pub use holds::Hold as LogHold;
 pub use memory::MemoryStorage;
 

@@ -7,11 +7,13 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use crate::causality::{Hlc, WallMs};
-use crate::replica::{Expiry, Value};
+use crate::replica::{Expiry, Field, Map, Value};
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
 const BINARY: u8 = 0;
 const COUNTER_PART: u8 = 1;
+/// The bytes are a sequence of `[name, stamp, value or null]`, in the order of the names.
+const MAP: u8 = 2;
 
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
@@ -22,6 +24,7 @@ impl<C> Encode<C> for Value {
             Self::Text(text) => to.str(text)?.ok(),
             Self::Binary(bytes) => to.array(2)?.u8(BINARY)?.bytes(bytes)?.ok(),
             Self::Counter(part) => to.array(2)?.u8(COUNTER_PART)?.bytes(&part.to_be_bytes())?.ok(),
+            Self::Map(map) => to.array(2)?.u8(MAP)?.bytes(&encode_map(map))?.ok(),
         }
     }
 }
@@ -38,9 +41,33 @@ impl<'b, C> Decode<'b, C> for Value {
                 Ok(part) => Ok(Self::Counter(i128::from_be_bytes(part))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
+            MAP => decode_map(bytes).map(|map| Self::Map(map.into())),
             unknown => Err(decode::Error::unknown_variant(unknown.into())),
         }
     }
+}
+
+type FieldDto<'a> = (&'a ByteSlice, u64, Option<&'a ByteSlice>);
+
+fn encode_map(map: &Map) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(map.stored_bytes());
+    for (name, Field { stamp, value }) in map.stored() {
+        let field: FieldDto<'_> = (name[..].into(), stamp.0, value.as_deref().map(Into::into));
+        minicbor::encode(field, &mut bytes).expect("writing to memory can't fail");
+    }
+    bytes
+}
+
+fn decode_map(bytes: &[u8]) -> Result<Map, decode::Error> {
+    let (mut from, mut map, mut previous) = (Decoder::new(bytes), Map::default(), None);
+    while from.position() < bytes.len() {
+        let (name, stamp, value): FieldDto<'_> = from.decode()?;
+        if previous.replace(name) >= Some(name) {
+            return Err(decode::Error::message("the fields of a map are not in order"));
+        }
+        map.insert(name[..].into(), Field { stamp: Hlc(stamp), value: value.map(|value| value[..].into()) });
+    }
+    Ok(map)
 }
 
 impl<C> Encode<C> for Expiry {

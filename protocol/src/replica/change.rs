@@ -9,13 +9,17 @@ use crate::causality::{Hlc, Origin, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Writes text or bytes.
+    /// Writes a value. A counter begins anew, with this origin's part.
     Set(Value, Ttl),
+    /// Writes a value that takes over the expiry of an earlier one.
+    SetUntil(Value, Expiry),
     Delete,
     /// Gives the live siblings another expiry.
     Touch(Ttl),
     /// Adds to a counter. Without a time to live, the counter keeps its expiry.
     Add(i64, Option<Ttl>),
+    /// Like `Add`, but replaces the siblings that are no counter, where `Add` refuses.
+    AddOver(i128, Option<Ttl>),
     /// Deletes the siblings whose grace period ended before the node's horizon. Only the node itself asks for this.
     RemoveExpired,
 }
@@ -25,13 +29,14 @@ impl Change {
     pub fn is_extended(&self) -> bool {
         match self {
             Self::Set(value, ttl) => value.is_extended() || *ttl != Ttl::Unlimited,
-            Self::Touch(_) | Self::Add(..) => true,
+            Self::SetUntil(value, expiry) => value.is_extended() || expiry.is_set(),
+            Self::Touch(_) | Self::Add(..) | Self::AddOver(..) => true,
             Self::Delete | Self::RemoveExpired => false,
         }
     }
 
     pub fn value(&self) -> Option<&Value> {
-        if let Self::Set(value, _) = self { Some(value) } else { None }
+        if let Self::Set(value, _) | Self::SetUntil(value, _) = self { Some(value) } else { None }
     }
 }
 
@@ -61,7 +66,7 @@ impl NextOp {
 
     pub(super) fn touch(self, key: Key, siblings: &Siblings, ttl: Ttl) -> Entry {
         let touches = siblings.unexpired(self.now).map(|(sibling, _)| sibling.dot).collect();
-        let expiry = self.expiry(ttl, self.newest_expiry(siblings));
+        let expiry = self.expiry(ttl, siblings.newest_expiry(self.now));
         Entry { expiry, touches, ..Entry::new(key, None, Vec::new()) }
     }
 
@@ -69,9 +74,15 @@ impl NextOp {
     ///
     /// An incarnation never takes over the part of an earlier one: a copy of the disk could do the same, and the part
     /// would count twice.
-    pub(super) fn add(self, key: Key, siblings: &Siblings, amount: i64, ttl: Option<Ttl>) -> Result<Entry, WriteError> {
+    pub(super) fn add(
+        self,
+        key: Key,
+        siblings: &Siblings,
+        amount: i128,
+        ttl: Option<Ttl>,
+    ) -> Result<Entry, WriteError> {
         let all_expired = siblings.unexpired(self.now).next().is_none();
-        let (mut part, mut replaces, mut touches) = (i128::from(amount), Vec::new(), Vec::new());
+        let (mut part, mut replaces, mut touches) = (amount, Vec::new(), Vec::new());
         for (sibling, expiry) in siblings.with_expiries() {
             let is_own = Some(sibling.dot.origin) == self.origin;
             match (sibling.value.counter(), expiry.is_live(self.now)) {
@@ -86,13 +97,22 @@ impl NextOp {
                 (_, false) => replaces.push(sibling.dot),
             }
         }
-        let newest = self.newest_expiry(siblings);
+        let newest = siblings.newest_expiry(self.now);
         let expiry = ttl.map_or(newest, |ttl| self.expiry(ttl, newest));
         Ok(Entry { key, value: Some(Value::Counter(part)), replaces, expiry, touches })
     }
 
-    fn newest_expiry(self, siblings: &Siblings) -> Expiry {
-        siblings.unexpired(self.now).map(|(_, expiry)| expiry).max().unwrap_or(Expiry::UNSET)
+    pub(super) fn add_over(
+        self,
+        key: Key,
+        siblings: &Siblings,
+        amount: i128,
+        ttl: Option<Ttl>,
+    ) -> Result<Entry, WriteError> {
+        let (parts, others): (Vec<_>, Vec<_>) = siblings.iter().cloned().partition(|it| it.value.counter().is_some());
+        let mut entry = self.add(key, &Siblings::new(parts), amount, ttl)?;
+        entry.replaces.extend(others.iter().map(|other| other.dot));
+        Ok(entry)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::causality::{Hlc, WallMs};
 
-/// The longest time to live: ten years, with their leap days.
+/// The longest time to live that the HTTP API takes: ten years, with their leap days.
 pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
 
 /// An expired value stays in the store for its time to live again, within these limits: the *grace period*. A renewal
@@ -16,7 +16,7 @@ const NEVER: WallMs = WallMs(u64::MAX);
 /// The time to live in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ttl {
-    /// 1 to [`MAX_TTL_MS`] milliseconds.
+    /// At least 1.
     Millis(u64),
     Unlimited,
 }

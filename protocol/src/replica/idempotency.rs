@@ -226,6 +226,8 @@ fn change_hash(key: &str, change: &Change) -> u128 {
         Change::Set(_, ttl) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
         Change::Add(amount, ttl) => (3, *amount, *ttl),
+        Change::SetUntil(_, expiry) => (4, expiry.at.0.cast_signed(), None),
+        Change::AddOver(amount, ttl) => (5, *amount as i64, *ttl),
     };
     let ttl_ms = match ttl {
         None => 0,

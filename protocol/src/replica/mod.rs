@@ -56,7 +56,7 @@
 //! back a deleted value.
 //!
 //! A counter has one sibling for each origin that added to it, a *part*. Only that origin changes the part, so concurrent
-//! adds never conflict ([`change`]). Readers see the sum.
+//! adds never conflict ([`change`]). Readers see the sum. They also see concurrent [`map`]s as one.
 //!
 //! # Idempotency
 //!
@@ -88,6 +88,7 @@ mod effect;
 mod expiry;
 mod idempotency;
 mod link;
+mod map;
 mod members;
 mod message;
 mod op;
@@ -116,11 +117,13 @@ pub use effect::{
 };
 pub use expiry::{Expiry, MAX_TTL_MS, Ttl};
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
+pub use map::{Field, MARK_TTL_MS, Map};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Entry, Key, Op, RequestRecord, TraceContext};
 pub use protocol::{Feature, Protocol};
 pub use removal::Removal;
 pub use siblings::{KeySummary, Sibling, SiblingDots, Siblings};
+pub use staging::StagedState;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 pub use value::Value;
 

@@ -21,7 +21,7 @@ pub struct Protocol {
 pub enum Feature {
     /// A node can send a peer its whole state.
     StateTransfer,
-    /// Ops and siblings with bytes that are not UTF-8, with counters, or with expiries.
+    /// Ops and siblings with bytes that are not UTF-8, with counters, maps or expiries.
     ExtendedValues,
 }
 

@@ -2,13 +2,14 @@
 //! Preguiça, Baquero et al., "Dotted Version Vectors", 2010. Because delivery is causal, one version vector for the
 //! whole node is enough, instead of one for each key.
 //!
-//! The store holds a counter as one sibling for each origin, and keeps expired siblings for a while. Clients see neither:
-//! they get [`Siblings::live`].
+//! The store holds a counter as one sibling for each origin, keeps concurrent maps apart, and keeps expired siblings for a
+//! while. Clients see none of this: they get [`Siblings::live`].
 
 use std::slice;
 use std::sync::{Arc, LazyLock};
 
 use super::expiry::Expiry;
+use super::map::Map;
 use super::op::Entry;
 use super::removal::Removal;
 use super::value::Value;
@@ -48,6 +49,10 @@ impl Sibling {
     /// Whether the sibling needs [`Feature::ExtendedValues`](super::Feature::ExtendedValues).
     pub fn is_extended(&self) -> bool {
         self.expiry.is_set() || self.value.is_extended()
+    }
+
+    fn is_map(&self) -> bool {
+        self.value.map().is_some()
     }
 
     fn is_part(&self) -> bool {
@@ -141,33 +146,48 @@ impl Siblings {
         self.0.iter().any(Sibling::is_extended)
     }
 
-    /// Returns the number of values, expired ones included. All parts of a counter are one value.
+    /// Returns the number of values, expired ones included. All parts of a counter are one value, and so are all maps.
     pub fn value_count(&self) -> usize {
         let parts = self.0.iter().filter(|sibling| sibling.is_part()).count();
-        self.0.len() - parts.saturating_sub(1)
+        let maps = self.0.iter().filter(|sibling| sibling.is_map()).count();
+        self.0.len() - parts.saturating_sub(1) - maps.saturating_sub(1)
     }
 
     pub fn summary(&self) -> KeySummary {
-        let due = self.0.iter().filter_map(|sibling| Some((sibling.expiry.removable_at()?, sibling.dot.origin.node)));
+        let due = self.0.iter().filter_map(|it| Some((self.own_expiry(it).removable_at()?, it.dot.origin.node)));
         KeySummary { values: self.value_count(), removal: due.min().map(|(at, writer)| Removal { writer, at }) }
     }
 
-    /// Returns what clients see at the cluster time `now`: no expired siblings, and a counter as one sibling with its sum.
-    /// That sibling has the dot of the newest part, the latest arrival and the latest end.
+    /// Returns what clients see at the cluster time `now`: no expired siblings, a counter as one sibling with its sum, and
+    /// all maps as one, unless that has no fields.
     pub fn live(self, now: WallMs) -> Self {
-        if !self.is_extended() {
+        let is_as_stored = match &self.0[..] {
+            [only] => only.expiry.is_live(now) && !only.value.is_empty_map(),
+            _ => !self.is_extended(),
+        };
+        if is_as_stored {
             return self;
         }
         let live = self.unexpired(now).map(|(sibling, expiry)| Sibling { expiry, ..sibling.clone() });
-        let (parts, mut shown): (Vec<_>, Vec<_>) = live.partition(Sibling::is_part);
-        let counter = parts.into_iter().reduce(|earlier, later| {
-            let (hlc, dot) = (earlier.hlc, earlier.dot).max((later.hlc, later.dot));
-            let expiry = std::cmp::max_by_key(earlier.expiry, later.expiry, |expiry| (expiry.at, *expiry));
-            Sibling { dot, hlc, expiry, ..later }
-        });
-        shown
-            .extend(counter.zip(self.sum(now)).map(|(counter, sum)| Sibling { value: Value::Counter(sum), ..counter }));
+        let (parts, others): (Vec<_>, Vec<_>) = live.partition(Sibling::is_part);
+        let (maps, mut shown): (Vec<_>, Vec<_>) = others.into_iter().partition(Sibling::is_map);
+        shown.extend(combined(parts, self.sum(now).map(Value::Counter)));
+        shown.extend(combined(maps, self.merged_map(now).filter(|map| !map.is_empty()).map(Value::Map)));
         Self::new(shown)
+    }
+
+    /// Returns the merge of the maps that are live at `now`, with their marks.
+    pub fn merged_map(&self, now: WallMs) -> Option<Arc<Map>> {
+        let mut maps = self.unexpired(now).filter_map(|(sibling, _)| sibling.value.map());
+        let mut merged = maps.next()?.clone();
+        maps.for_each(|map| Arc::make_mut(&mut merged).merge(map));
+        Some(merged)
+    }
+
+    /// Returns the greatest expiry of the values that are live at `now`.
+    pub fn newest_expiry(&self, now: WallMs) -> Expiry {
+        let values = self.unexpired(now).filter(|(sibling, _)| !sibling.value.is_empty_map());
+        values.map(|(_, expiry)| expiry).max().unwrap_or(Expiry::UNSET)
     }
 
     /// Returns the sum of the counter's parts that are live at `now`, if there are any.
@@ -181,11 +201,34 @@ impl Siblings {
         let of_counter = self.0.iter().filter(|sibling| sibling.is_part()).map(|part| part.expiry).max();
         self.0.iter().map(move |sibling| {
             let inherited = of_counter.filter(|_| sibling.is_part() && !sibling.expiry.is_set());
-            (sibling, inherited.unwrap_or(sibling.expiry))
+            (sibling, inherited.unwrap_or(self.own_expiry(sibling)))
         })
     }
 
-    pub(super) fn unexpired(&self, now: WallMs) -> impl Iterator<Item = (&Sibling, Expiry)> {
+    /// A map that has only marks lasts as long as the other maps of its key, or its deleted fields would come back.
+    fn own_expiry(&self, sibling: &Sibling) -> Expiry {
+        if !sibling.value.is_empty_map() {
+            return sibling.expiry;
+        }
+        let with_fields = self.0.iter().filter(|other| other.is_map() && !other.value.is_empty_map());
+        with_fields.map(|other| other.expiry).reduce(last_to_end).unwrap_or(sibling.expiry)
+    }
+
+    /// Iterates over the siblings that are live at `now`, each with the expiry that holds for it.
+    pub fn unexpired(&self, now: WallMs) -> impl Iterator<Item = (&Sibling, Expiry)> {
         self.with_expiries().filter(move |(_, expiry)| expiry.is_live(now))
     }
+}
+
+/// Returns one sibling that stands for several. It has the dot of the newest, the latest arrival and the latest end.
+fn combined(siblings: Vec<Sibling>, value: Option<Value>) -> Option<Sibling> {
+    let all = siblings.into_iter().reduce(|earlier, later| {
+        let (hlc, dot) = (earlier.hlc, earlier.dot).max((later.hlc, later.dot));
+        Sibling { dot, hlc, expiry: last_to_end(earlier.expiry, later.expiry), ..later }
+    });
+    Some(Sibling { value: value?, ..all? })
+}
+
+fn last_to_end(one: Expiry, other: Expiry) -> Expiry {
+    std::cmp::max_by_key(one, other, |expiry| (expiry.at, *expiry))
 }

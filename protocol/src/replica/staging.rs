@@ -12,7 +12,7 @@ use super::message::Rejection;
 use super::op::{Key, Op};
 use super::siblings::{KeySummary, SiblingDots, Siblings};
 use super::{KeyStates, Replica, Unreadable};
-use crate::causality::{CausalContext, Dot, NodeId, WallMs};
+use crate::causality::{CausalContext, Dot, Hlc, NodeId, WallMs};
 
 /// The keys that staged ops wrote, each with the position of the last such op. They take precedence over the store.
 #[derive(Debug, Default)]
@@ -21,6 +21,29 @@ pub(super) struct Overlay(BTreeMap<Key, (u64, Siblings)>);
 impl Overlay {
     fn get(&self, key: &str) -> Option<&Siblings> {
         self.0.get(key).map(|(_, siblings)| siblings)
+    }
+}
+
+/// The state that the next write will meet, as far as the store may not have it yet.
+#[derive(Clone, Copy, Debug)]
+pub struct StagedState<'a> {
+    overlay: &'a Overlay,
+    /// The log position of the last staged op.
+    pub position: u64,
+    /// The clock reading of the next op.
+    pub hlc: Hlc,
+    pub cluster_time: WallMs,
+}
+
+impl<'a> StagedState<'a> {
+    /// Returns the siblings of a key, if a staged op wrote it. Stored [values](super::Sibling::has_value) may be left out.
+    pub fn siblings(self, key: &str) -> Option<&'a Siblings> {
+        self.overlay.get(key)
+    }
+
+    /// Iterates over the keys that staged ops wrote or deleted.
+    pub fn keys(self) -> impl Iterator<Item = &'a Key> {
+        self.overlay.0.keys()
     }
 }
 
@@ -58,6 +81,13 @@ pub(super) enum OpSource {
 }
 
 impl Replica {
+    /// Returns the state for a write that depends on present values. It must be the next input, with the same `now`.
+    pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
+        self.set_time(now);
+        let (hlc, cluster_time) = (self.clock.next(now.wall), self.cluster_time());
+        StagedState { overlay: &self.overlay, position: self.position, hlc, cluster_time }
+    }
+
     /// Returns the siblings of a key as of the last staged op.
     pub(super) fn staged_siblings(&self, key: &str, states: &dyn KeyStates) -> Result<Siblings, Unreadable> {
         match self.overlay.get(key) {

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::map::Map;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// Bytes that are UTF-8, possibly none.
@@ -13,6 +15,8 @@ pub enum Value {
     /// origin has fewer than 2⁶³ ops and each adds at most 2⁶³. After [`Siblings::live`](super::Siblings::live), the
     /// sum of all parts.
     Counter(i128),
+    /// After [`Siblings::live`](super::Siblings::live), the merge of all maps of the key.
+    Map(Arc<Map>),
 }
 
 impl Value {
@@ -20,11 +24,11 @@ impl Value {
         std::str::from_utf8(bytes).map_or_else(|_| Self::Binary(bytes.into()), Self::from)
     }
 
-    /// Returns the value as text, a counter in decimal digits; `None` if it is not UTF-8.
+    /// Returns the value as text, a counter in decimal digits; `None` for other bytes and for maps.
     pub fn text(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::Text(text) => Some(Cow::Borrowed(text)),
-            Self::Binary(_) => None,
+            Self::Binary(_) | Self::Map(_) => None,
             Self::Counter(sum) => Some(Cow::Owned(sum.to_string())),
         }
     }
@@ -35,6 +39,7 @@ impl Value {
             Self::Text(text) => Cow::Borrowed(text.as_bytes()),
             Self::Binary(bytes) => Cow::Borrowed(bytes),
             Self::Counter(sum) => Cow::Owned(sum.to_string().into_bytes()),
+            Self::Map(map) => Cow::Owned(map.to_msgpack()),
         }
     }
 
@@ -42,12 +47,22 @@ impl Value {
         if let Self::Counter(sum) = self { Some(*sum) } else { None }
     }
 
-    /// Returns how many bytes the value counts for limits.
+    pub fn map(&self) -> Option<&Arc<Map>> {
+        if let Self::Map(map) = self { Some(map) } else { None }
+    }
+
+    /// Whether the value is a map that has only marks.
+    pub fn is_empty_map(&self) -> bool {
+        self.map().is_some_and(|map| map.is_empty())
+    }
+
+    /// Returns how many bytes the value counts for limits of memory.
     pub fn size(&self) -> usize {
         match self {
             Self::Text(text) => text.len(),
             Self::Binary(bytes) => bytes.len(),
             Self::Counter(sum) => size_of_val(sum),
+            Self::Map(map) => map.memory_bytes(),
         }
     }
 

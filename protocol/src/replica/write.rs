@@ -9,6 +9,7 @@ use super::idempotency::request_hash;
 use super::op::{Entry, Key, Op, RequestRecord};
 use super::siblings::SiblingDots;
 use super::staging::{KeyBefore, OpSource};
+use super::value::Value;
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
 
@@ -75,9 +76,13 @@ impl Replica {
         let (entries, keys) = (Vec::with_capacity(changes.len()), Vec::with_capacity(changes.len()));
         let mut prepared = PreparedWrite { entries, keys, sums: Vec::new(), removals: 0 };
         for (key, change) in changes {
+            prepared.sums.extend(change.value().and_then(Value::counter));
             let (entry, before) = match change {
                 Change::Set(value, ttl) => {
                     let expiry = if ttl == Ttl::Unlimited { Expiry::UNSET } else { next.expiry(ttl, Expiry::UNSET) };
+                    self.overwrite(Entry { expiry, ..Entry::new(key, Some(value), Vec::new()) }, replaced, states)?
+                }
+                Change::SetUntil(value, expiry) => {
                     self.overwrite(Entry { expiry, ..Entry::new(key, Some(value), Vec::new()) }, replaced, states)?
                 }
                 Change::Delete => self.overwrite(Entry::new(key, None, Vec::new()), replaced, states)?,
@@ -87,9 +92,14 @@ impl Replica {
                 }
                 Change::Add(amount, ttl) => {
                     let siblings = self.staged_siblings(&key, states)?;
-                    let entry = next.add(key, &siblings, amount, ttl)?;
+                    let entry = next.add(key, &siblings, amount.into(), ttl)?;
                     prepared.sums.push(siblings.sum(next.now).unwrap_or(0).wrapping_add(amount.into()));
                     (entry, siblings.into())
+                }
+                Change::AddOver(amount, ttl) => {
+                    let siblings = self.staged_siblings(&key, states)?;
+                    prepared.sums.push(siblings.sum(next.now).unwrap_or(0).wrapping_add(amount));
+                    (next.add_over(key, &siblings, amount, ttl)?, siblings.into())
                 }
                 Change::RemoveExpired => {
                     let siblings = self.staged_siblings(&key, states)?;

@@ -18,12 +18,12 @@ use super::{AdminState, SharedAdminState};
 use crate::causality::CausalContext;
 use crate::format::token;
 use crate::http::common::blocking::blocking;
-use crate::http::common::fetch_size::FetchSize;
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, ValueBudget, vector};
 use crate::http::common::{params, query};
 use crate::replica::Siblings;
+use crate::storage::FetchSize;
 use crate::storage::Snapshot;
 
 /// Concurrent requests. Each reads the whole store.
@@ -212,6 +212,10 @@ fn key_fingerprint(key: &str, siblings: &Siblings) -> u128 {
     for sibling in siblings {
         field(sibling.dot.to_string().as_bytes());
         field(&sibling.value.bytes());
+        for (name, stored) in sibling.value.map().into_iter().flat_map(|map| map.stored()) {
+            field(name);
+            field(&stored.stamp.0.to_be_bytes());
+        }
         // Other siblings have the same fingerprint as in older releases.
         if sibling.is_extended() {
             let (is_part, expiry) = (sibling.value.counter().is_some(), sibling.expiry);

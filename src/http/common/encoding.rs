@@ -35,7 +35,7 @@ impl Encoding {
     }
 
     pub(crate) fn can_express(self, value: &Value) -> bool {
-        self == Self::Base64 || !matches!(value, Value::Binary(_))
+        self == Self::Base64 || !matches!(value, Value::Binary(_) | Value::Map(_))
     }
 
     /// Encodes a value; as base64 if this encoding can't express it.

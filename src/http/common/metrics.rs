@@ -13,15 +13,13 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use pin_project_lite::pin_project;
-use prometheus::{
-    Histogram, HistogramVec, IntCounter, IntCounterVec, Registry, opts, register_histogram_vec_with_registry,
-    register_histogram_with_registry, register_int_counter_vec_with_registry, register_int_counter_with_registry,
-};
+use prometheus::{Histogram, HistogramVec, Registry, register_histogram_vec_with_registry};
 use tower::layer::layer_fn;
 use tower::{Layer, Service};
 
 use super::problem::Kind;
 use super::routes::{PATHS, route};
+use crate::requests::{RequestMetrics, SECONDS};
 
 /// Any other method or path is counted under this name.
 const OTHER: &str = "other";
@@ -30,10 +28,6 @@ const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// Why access control refuses requests.
 const ACCESS_DENIED: [Kind; 4] = [Kind::WrongHost, Kind::CrossOrigin, Kind::NotAuthenticated, Kind::NotAllowed];
-
-/// Upper bounds in seconds: from a read in memory to the longest wait.
-const SECONDS: [f64; 15] =
-    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
 /// The metrics of one node's client API. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -45,10 +39,7 @@ struct RequestCounts {
     requests: HistogramVec,
     /// The histograms of `requests` that are in use. A request finds its own here without a lock.
     found: Vec<OnceLock<Histogram>>,
-    writes: Histogram,
-    refused_bodies: IntCounter,
-    refused_answers: IntCounter,
-    access_denied: IntCounterVec,
+    shared: RequestMetrics,
 }
 
 impl Default for HttpMetrics {
@@ -68,63 +59,38 @@ impl HttpMetrics {
             SECONDS.to_vec(),
             registry
         );
-        let writes = register_histogram_with_registry!(
-            "causeway_write_duration_seconds",
-            "From the acceptance of a client's write to when it was durable and visible on this node.",
-            SECONDS.to_vec(),
-            registry
-        );
-        let refused =
-            opts!("causeway_overload_refusals_total", "Requests refused because the node was overloaded, by limit.");
-        let refused_bodies =
-            register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
-        let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
-        let access_denied = register_int_counter_vec_with_registry!(
-            "causeway_client_refusals_total",
-            "Requests of clients that access control refused, by reason.",
-            &["reason"],
-            registry
-        );
-        let access_denied = access_denied.expect(UNIQUE);
+        let shared = RequestMetrics::register(registry);
         // These counters exist from the start.
-        ACCESS_DENIED.iter().for_each(|kind| drop(access_denied.with_label_values(&[kind.slug()])));
+        ACCESS_DENIED.iter().for_each(|kind| drop(shared.access_denied.with_label_values(&[kind.slug()])));
         let places = (PATHS.len() + 1) * (METHODS.len() + 1) * CLASSES.len();
         Self(Arc::new(RequestCounts {
             registry: registry.clone(),
             requests: requests.expect(UNIQUE),
             found: (0..places).map(|_| OnceLock::new()).collect(),
-            writes: writes.expect(UNIQUE),
-            refused_bodies: refused_bodies.expect(UNIQUE),
-            refused_answers: refused_answers.expect(UNIQUE),
-            access_denied,
+            shared,
         }))
     }
 
-    /// How many bodies were refused because there were too many at once.
-    pub fn refused_bodies(&self) -> u64 {
-        self.0.refused_bodies.get()
+    /// Returns the metrics that the Redis protocol counts in, too.
+    pub fn shared(&self) -> &RequestMetrics {
+        &self.0.shared
     }
 
     pub(crate) fn body_refused(&self) {
-        self.0.refused_bodies.inc();
-    }
-
-    /// How many answers were refused because others took all the memory or threads.
-    pub fn refused_answers(&self) -> u64 {
-        self.0.refused_answers.get()
+        self.0.shared.refused_bodies.inc();
     }
 
     pub(crate) fn answer_refused(&self) {
-        self.0.refused_answers.inc();
+        self.0.shared.refused_answers.inc();
     }
 
     /// Counts a request that access control refused.
     pub(crate) fn access_denied(&self, kind: Kind) {
-        self.0.access_denied.with_label_values(&[kind.slug()]).inc();
+        self.0.shared.access_denied.with_label_values(&[kind.slug()]).inc();
     }
 
     pub(crate) fn written(&self, took: Duration) {
-        self.0.writes.observe(took.as_secs_f64());
+        self.0.shared.writes.observe(took.as_secs_f64());
     }
 
     fn answered(&self, asked: RequestLabels, status: StatusCode) {

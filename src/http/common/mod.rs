@@ -7,7 +7,6 @@ pub(super) mod answers;
 pub(super) mod blocking;
 pub(super) mod body;
 pub(super) mod encoding;
-pub(super) mod fetch_size;
 pub(super) mod headers;
 pub(super) mod hosts;
 pub(super) mod json;

@@ -11,9 +11,9 @@ use futures_util::future::{BoxFuture, Either, MapOk};
 use futures_util::{FutureExt as _, TryFuture, TryFutureExt as _};
 use opentelemetry::Context;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
-use opentelemetry::trace::{FutureExt, SpanContext, SpanKind, TraceContextExt};
+use opentelemetry::trace::{FutureExt, SpanContext, TraceContextExt};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
+use opentelemetry_sdk::trace::Sampler;
 use tower::layer::layer_fn;
 use tower::{Layer, Service};
 use tracing::field::{Empty, display};
@@ -23,6 +23,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 use super::routes::{self, PATHS};
 use crate::causality::Dot;
 use crate::replica::TraceContext;
+use crate::requests::{is_sampled, trace_context};
 
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";
@@ -39,17 +40,6 @@ pub(crate) struct Tracing {
 }
 
 impl Tracing {
-    /// Returns whether a request gets a span. The sampler decides before the span is made, because a span that is not
-    /// recorded costs as much as one that is, and most requests need none.
-    fn wants(&self, parent: Option<&Context>) -> bool {
-        let trace_id = match parent {
-            Some(parent) => parent.span().span_context().trace_id(),
-            None => RandomIdGenerator::default().new_trace_id(),
-        };
-        let result = self.sampler.should_sample(parent, trace_id, "", &SpanKind::Server, &[], &[]);
-        result.decision == SamplingDecision::RecordAndSample
-    }
-
     /// Returns the span of a request. It continues the client's trace if there is one.
     fn span(&self, request: &Request, parent: Option<Context>) -> Span {
         let method = known_method(request.method());
@@ -112,7 +102,7 @@ where
             return Either::Left(answer(request));
         }
         let parent = remote_context(request.headers());
-        if self.tracing.wants(parent.as_ref()) {
+        if is_sampled(&self.tracing.sampler, parent.as_ref()) {
             let span = self.tracing.span(&request, parent);
             let answered = span.in_scope(|| answer(request)).inspect_ok(note_status);
             return Either::Right(answered.instrument(span).boxed());
@@ -139,11 +129,7 @@ fn note_status(response: &Response) {
 /// Returns the trace context of a write: the request's span, or the client's own if there is none.
 pub(crate) fn of_write(headers: &HeaderMap) -> Option<TraceContext> {
     let span = current().or_else(|| Some(remote_context(headers)?.span().span_context().clone()))?;
-    Some(TraceContext {
-        trace_id: span.trace_id().to_bytes(),
-        span_id: span.span_id().to_bytes(),
-        flags: span.trace_flags().to_u8(),
-    })
+    Some(trace_context(&span))
 }
 
 /// Records the dot of the request's write in its span.

@@ -116,6 +116,9 @@ struct SiblingView {
     /// Whether the value is the sum of a counter; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
+    /// Whether the value is a map in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    map: bool,
     /// The name of the write.
     dot: String,
     /// The node that accepted the write.
@@ -134,6 +137,7 @@ impl SiblingView {
             base64,
             expires_at: sibling.expiry.end().map(time),
             counter: sibling.value.counter().is_some(),
+            map: sibling.value.map().is_some(),
             dot: sibling.dot.to_string(),
             node: sibling.dot.origin.node.0,
             written_at: time(sibling.hlc.wall()),

@@ -7,11 +7,10 @@ use axum::http::HeaderMap;
 use super::DataState;
 use super::session::RequestSession;
 use crate::http::common::access::KeyAccess;
-use crate::http::common::fetch_size::{FetchSize, MAX_STEP};
 use crate::http::common::problem::Problem;
 use crate::http::common::query::bad_value;
 use crate::replica::Siblings;
-use crate::storage::{Snapshot, StorageError};
+use crate::storage::{FetchSize, MAX_STEP, Snapshot, StorageError};
 
 /// The most conflicts that are fetched at once. A key with many siblings of a megabyte can fill an answer alone.
 const MAX_CONFLICTS_STEP: usize = 16;

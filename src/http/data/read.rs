@@ -23,6 +23,7 @@ use crate::replica::{Siblings, Value};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
+const MSGPACK: HeaderValue = HeaderValue::from_static("application/msgpack");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::MissingKey, Kind::BadParameter]);
@@ -54,6 +55,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
                 (String = "text/plain; charset=utf-8"),
                 (AllSiblings = "application/json"),
                 (ref("#/components/schemas/RawValue") = "application/octet-stream"),
+                (ref("#/components/schemas/RawValue") = "application/msgpack"),
             ),
         ),
         (
@@ -122,10 +124,12 @@ pub(super) fn answer(state: &DataState, key: &str, query: ReadQuery, headers: &H
     let (body, kind) = if resolve == Resolve::All || encoding == Encoding::Base64 || headers::wants_json(headers) {
         (all(key, query, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
     } else {
-        (
-            Bytes::copy_from_slice(&shown.value.bytes()),
-            if matches!(shown.value, Value::Binary(_)) { BINARY } else { TEXT },
-        )
+        let kind = match shown.value {
+            Value::Text(_) | Value::Counter(_) => TEXT,
+            Value::Binary(_) => BINARY,
+            Value::Map(_) => MSGPACK,
+        };
+        (Bytes::copy_from_slice(&shown.value.bytes()), kind)
     };
     let expires = shown.expiry.end();
     let mut shown = ShownValue::of(body, kind, headers);

@@ -23,7 +23,7 @@ pub(super) const BASE_FORMAT: u32 = 4;
 /// Adds [out-of-line values](super::out_of_line).
 pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
 
-/// The newest format. Adds binary values, expiries and counters.
+/// The newest format. Adds binary values, expiries, counters and maps.
 pub(super) const EXTENDED_FORMAT: u32 = 6;
 
 pub(super) const IDENTITY: &str = "identity";

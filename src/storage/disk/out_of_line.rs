@@ -22,7 +22,9 @@ const MIN_BYTES: usize = 512;
 fn out_of_line(key: &str, siblings: &Siblings) -> BTreeSet<Dot> {
     // The key of a value's record contains the client's key, and the engine limits the length of keys.
     let is_possible = siblings.value_count() > 1 && key.len() + record::VALUE_BYTES <= MAX_KEY_BYTES;
-    let is_wanted = |sibling: &&Sibling| !sibling.has_value() || (is_possible && sibling.value.size() >= MIN_BYTES);
+    // Such a record does not name the kind of its value, and the summary of a key depends on its maps.
+    let is_large = |value: &Value| value.map().is_none() && value.size() >= MIN_BYTES;
+    let is_wanted = |sibling: &&Sibling| !sibling.has_value() || (is_possible && is_large(&sibling.value));
     siblings.iter().filter(is_wanted).map(|sibling| sibling.dot).collect()
 }
 

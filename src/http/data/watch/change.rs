@@ -57,6 +57,8 @@ struct EntryView<'a> {
     expires_at: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    map: bool,
     replaces: Vec<String>,
 }
 
@@ -92,14 +94,15 @@ impl LoggedChange {
         replaces.dedup();
         let sum = sum.map(|sum| Value::Counter(sum.sum));
         // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
-        let value = sum.as_ref().or(entry.value.as_ref().filter(|_| !entry.is_add()));
+        let value = sum.as_ref().or(entry.value.as_ref().filter(|value| !entry.is_add() && !value.is_empty_map()));
         let EncodedValue { text, base64 } = value.map(|value| Encoding::Text.encode(value)).unwrap_or_default();
         EntryView {
             key: &entry.key,
             value: text,
             base64,
-            expires_at: entry.expiry.end().map(time),
+            expires_at: entry.expiry.end().filter(|_| !entry.value.as_ref().is_some_and(Value::is_empty_map)).map(time),
             counter: sum.is_some(),
+            map: entry.value.as_ref().is_some_and(|value| value.map().is_some()),
             replaces: replaces.iter().map(|dot| dot.to_string()).collect(),
         }
     }

@@ -103,6 +103,7 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
             Change::Delete => journal::Change::Delete,
             Change::Touch(ttl) => journal::Change::Touch(millis(*ttl)),
             Change::Add(amount, ttl) => journal::Change::Add(*amount, ttl.map(millis)),
+            Change::SetUntil(..) | Change::AddOver(..) => unreachable!("no schedule has these"),
             Change::RemoveExpired => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
                 journal::Change::Remove(entries.flat_map(|Entry { replaces, .. }| replaces).copied().map(dot).collect())

@@ -110,8 +110,14 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     ),
     one("add-forgets-the-expiry", &[at(CHANGE, "ttl.map_or(«newest»,", "Expiry::UNSET")]),
     one("add-revives-a-part-that-inherits", &[at(CHANGE, "!all_expired && «sibling.expiry.is_set()»", "true")]),
-    one("part-inherits-no-expiry", &[at(SIBLINGS, "«inherited.unwrap_or(sibling.expiry)»", "sibling.expiry")]),
-    one("expired-parts-are-summed", &[at(SIBLINGS, "self.unexpired(«now»).filter_map", "WallMs(0)")]),
+    one(
+        "part-inherits-no-expiry",
+        &[at(SIBLINGS, "«inherited.unwrap_or(self.own_expiry(sibling))»", "sibling.expiry")],
+    ),
+    one(
+        "expired-parts-are-summed",
+        &[at(SIBLINGS, "self.unexpired(«now»).filter_map(|(sibling, _)| sibling.value.counter", "WallMs(0)")],
+    ),
     one("merge-counts-parts-as-values", &[at(INCOMING_STATE, "«merged.value_count()»", "merged.len()")]),
     one("repeat-answered-without-sums", &[at(IDEMPOTENCY, "«&request.sums»", "&request.sums[..0]")]),
     one(

@@ -1,0 +1,83 @@
+//! HTTP/1.1 on a connection.
+
+use std::future::poll_fn;
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+
+use super::{ConnectionRefusal, ListenOptions, ListenerEnd, WireProtocol, close_unread, serve_protocol};
+
+/// The read buffer of a connection: limits the memory that a client takes if it sends faster than its handler reads.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+const TOO_MANY: &str = r#"{"type":"/problems/overloaded","title":"Too much at once","status":503,"detail":"this node has reached its connection limit (CAUSEWAY_MAX_CONNECTIONS)","setting":"CAUSEWAY_MAX_CONNECTIONS"}"#;
+const TLS_NEEDED: &str = r#"{"type":"/problems/tls-needed","title":"This port speaks TLS","status":400,"detail":"use https:// instead of http:// here"}"#;
+
+/// Serves a router as [`serve_protocol`] does.
+pub async fn serve(
+    listener: TcpListener,
+    router: Router,
+    options: ListenOptions,
+    shutdown: impl Future<Output = ()>,
+) -> ListenerEnd {
+    serve_protocol(listener, Http::new(router, &options), options, shutdown).await
+}
+
+#[derive(Clone)]
+struct Http {
+    builder: http1::Builder,
+    router: Router,
+}
+
+impl Http {
+    fn new(router: Router, options: &ListenOptions) -> Self {
+        let mut builder = http1::Builder::new();
+        // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client
+        // is gone only when it writes the answer. Until then, the request counts as under way, like the work that it
+        // caused.
+        builder
+            .half_close(true)
+            .timer(TokioTimer::new())
+            .header_read_timeout(options.idle_timeout)
+            .max_header_size(options.max_head_bytes)
+            .max_buf_size(BUFFER_BYTES.max(options.max_head_bytes));
+        Self { builder, router }
+    }
+}
+
+impl WireProtocol for Http {
+    fn refusal(why: ConnectionRefusal) -> String {
+        let (status, header, problem) = match why {
+            ConnectionRefusal::TooMany => ("503 Service Unavailable", "retry-after: 1\r\n", TOO_MANY),
+            ConnectionRefusal::TlsNeeded => ("400 Bad Request", "", TLS_NEEDED),
+        };
+        format!(
+            "HTTP/1.1 {status}\r\ncontent-type: application/problem+json\r\n{header}cache-control: no-store\r\n\
+             connection: close\r\ncontent-length: {}\r\n\r\n{problem}",
+            problem.len()
+        )
+    }
+
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        closing: impl Future<Output = ()> + Send,
+    ) {
+        let service = service_fn(|request| close_unread::answer(self.router.clone(), request));
+        let mut connection = self.builder.serve_connection(TokioIo::new(stream), service);
+        // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has answered if it could,
+        // and a log line for each client would flood the log.
+        let _: Result<(), hyper::Error> = tokio::select! {
+            biased;
+            ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => ended,
+            () = closing => {
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
+                poll_fn(|cx| connection.poll_without_shutdown(cx)).await
+            }
+        };
+    }
+}

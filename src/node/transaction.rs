@@ -1,0 +1,124 @@
+//! Transactions: writes that depend on present values. The owner thread runs a function that reads keys and returns
+//! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::admission::Permit;
+use super::command::Command;
+use super::handle::{NodeHandle, SubmitError, size_of_changes};
+use crate::causality::{Dot, Hlc, WallMs};
+use crate::replica::{Change, Key, Replaces, Sibling, Siblings, StagedState, TraceContext, Write, WriteError};
+use crate::storage::{Snapshot, StorageError};
+
+/// Runs on the owner thread, and returns the write to stage, if any.
+pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
+
+/// The keys of a node at one moment.
+pub struct KeyReader<'a> {
+    pub snapshot: Arc<dyn Snapshot>,
+    /// In a transaction, the writes that wait for the disk.
+    staged: Option<StagedState<'a>>,
+    /// Cluster time.
+    pub now: WallMs,
+}
+
+impl KeyReader<'_> {
+    pub fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
+        let Some(staged) = self.staged.and_then(|staged| staged.siblings(key)) else {
+            return self.snapshot.siblings(key);
+        };
+        if staged.iter().all(Sibling::has_value) {
+            return Ok(staged.clone());
+        }
+        // A sibling without its value was read from the store, and no op has replaced it since.
+        let stored = self.snapshot.siblings(key)?;
+        let whole = staged.iter().map(|sibling| {
+            let source = stored.iter().find(|stored| stored.dot == sibling.dot).unwrap_or(sibling);
+            Sibling { value: source.value.clone(), ..sibling.clone() }
+        });
+        Ok(Siblings::new(whole.collect()))
+    }
+
+    /// Iterates over the keys that may differ from the snapshot.
+    pub fn staged_keys(&self) -> impl Iterator<Item = &Key> {
+        self.staged.into_iter().flat_map(StagedState::keys)
+    }
+
+    /// Returns the stamp for written fields of maps. It is not behind cluster time, by which marks are dropped.
+    pub fn stamp(&self) -> Hlc {
+        self.staged.map_or(Hlc::default(), |staged| staged.hlc).max(Hlc::at(self.now))
+    }
+}
+
+impl NodeHandle {
+    /// Returns the keys as of the last commit.
+    pub fn reader(&self) -> Result<KeyReader<'static>, StorageError> {
+        Ok(KeyReader { snapshot: self.snapshot()?, staged: None, now: self.cluster_time() })
+    }
+
+    /// Runs `decide` and writes its changes as one op; all other writes wait meanwhile. `bytes` is their expected size.
+    /// Returns once the op, and all that `decide` could read, is durable. Without changes, there is no op and no dot.
+    pub async fn transact<T, E>(
+        &self,
+        bytes: usize,
+        trace: Option<TraceContext>,
+        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, Vec<(Key, Change)>), E> + Send + 'static,
+    ) -> Result<(T, Option<Dot>), E>
+    where
+        T: Send + 'static,
+        E: From<SubmitError> + From<StorageError> + Send + 'static,
+    {
+        let (decided, mut decision) = oneshot::channel();
+        let node = self.clone();
+        let transaction: Transaction = Box::new(move |staged, permit| {
+            let mut write = None;
+            let run = || -> Result<T, E> {
+                let reader = KeyReader { snapshot: node.snapshot()?, staged: Some(staged), now: staged.cluster_time };
+                let (result, entries) = decide(&reader)?;
+                node.admit_changes(&entries, bytes, permit)?;
+                write = (!entries.is_empty()).then_some(Write { entries, replaces: Replaces::Held, trace, once: None });
+                Ok(result)
+            };
+            // If the requester has gone, nobody needs the result.
+            let _ = decided.send((run(), write.is_some(), staged.position));
+            write
+        });
+        // Without a write, the owner drops the request.
+        let written = self.submit(bytes, |request| Command::Transaction(transaction, request))?.await;
+        let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
+        let result = result?;
+        if !has_write {
+            self.durable_through(position).await?;
+            return Ok((result, None));
+        }
+        let accepted = written.map_err(|_| SubmitError::Stopping)?.map_err(SubmitError::from)?;
+        Ok((result, Some(accepted.dot)))
+    }
+
+    /// Checks changes whose permit was given for `expected` bytes. A short command may rewrite a large value.
+    fn admit_changes(
+        &self,
+        changes: &[(Key, Change)],
+        expected: usize,
+        permit: &mut Permit,
+    ) -> Result<(), SubmitError> {
+        self.check_peers_can_read(changes)?;
+        let more = size_of_changes(changes).saturating_sub(expected);
+        if more > 0 {
+            permit.grow(more)?;
+            self.take_disk_space(more)?;
+        }
+        Ok(())
+    }
+
+    async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {
+        let mut view = self.shared.view.clone();
+        match view.wait_for(|view| view.position >= position || view.read_only).await {
+            Ok(view) if view.position >= position => Ok(()),
+            Ok(_) => Err(WriteError::ReadOnly.into()),
+            Err(_) => Err(SubmitError::Stopping),
+        }
+    }
+}

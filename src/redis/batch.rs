@@ -1,0 +1,161 @@
+//! A batch: consecutive steps of a connection that run on one keyspace, and so become at most one op.
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::task::spawn_blocking;
+
+use super::ServerState;
+use super::call::{Call, ClientSession};
+use super::commands::Access;
+use super::error::{CommandError, Reach, Result, coded, refusal};
+use super::keyspace::Keyspace;
+use super::memory::{ALLOWANCE_BYTES, Lease};
+use super::pipeline::{Invocation, Step};
+use super::reply::{Reply, ReplyBuffer};
+use crate::causality::Dot;
+use crate::node::KeyReader;
+use crate::replica::{Change, Key, TraceContext};
+
+/// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
+const TIME_SLICE: Duration = Duration::from_millis(10);
+/// Reading the clock after each step would cost a tenth of a `GET`.
+const STEPS_PER_CLOCK_READING: usize = 8;
+
+pub(super) struct CommandBatch {
+    pub(super) server: Arc<ServerState>,
+    pub(super) steps: Arc<Vec<Step>>,
+    pub(super) range: Range<usize>,
+    pub(super) session: ClientSession,
+}
+
+pub(super) struct BatchOutcome {
+    /// How many steps have their reply.
+    pub(super) finished: usize,
+    pub(super) replies: ReplyBuffer,
+    pub(super) session: ClientSession,
+    pub(super) dot: Option<Dot>,
+    /// Counts large replies while they wait for the disk.
+    _memory: Option<Lease>,
+}
+
+/// Returns how many of the steps can be one batch.
+pub(super) fn length(steps: &[Step]) -> usize {
+    let runs_alone = |step: &Step| step.commands().iter().any(|command| command.spec.runs_alone());
+    steps.iter().position(runs_alone).map_or(steps.len(), |first| first.max(1))
+}
+
+impl CommandBatch {
+    /// Runs the batch on the thread that suits it, and waits until its effect is durable.
+    pub(super) async fn submit(self, server: &ServerState, trace: Option<TraceContext>) -> Result<BatchOutcome> {
+        let steps = &self.steps[self.range.clone()];
+        let accesses = || steps.iter().flat_map(Step::commands).map(|command| command.spec.access);
+        if self.session.is_authenticated && accesses().any(Access::writes) {
+            let bytes = steps.iter().map(Step::memory_bytes).sum();
+            let (outcome, dot) = server.node.transact(bytes, trace, |reader| self.run(reader)).await?;
+            Ok(BatchOutcome { dot, ..outcome })
+        } else if self.session.is_authenticated && accesses().any(|access| access == Access::Scan) {
+            let _turn = server.scans.acquire().await;
+            spawn_blocking(|| self.read()).await.unwrap_or_else(|_| Err(bug()))
+        } else {
+            self.read()
+        }
+    }
+
+    fn read(self) -> Result<BatchOutcome> {
+        let reader = self.server.node.reader()?;
+        self.run(&reader).map(|(outcome, _)| outcome)
+    }
+
+    fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
+        let Self { server, steps, range, session } = self;
+        let limits = &server.options.limits;
+        let (keys, replies) = (Keyspace::new(reader, limits), ReplyBuffer::new(limits.answer_bytes));
+        let mut runner = StepRunner { server: &server, session, keys, replies };
+        // On the owner thread, a panic would end the node.
+        let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
+        let StepRunner { session, keys, replies, .. } = runner;
+        let _memory = hold(&server, &replies)?;
+        Ok((BatchOutcome { finished, replies, session, dot: None, _memory }, keys.into_changes()?))
+    }
+}
+
+fn hold(server: &ServerState, replies: &ReplyBuffer) -> Result<Option<Lease>> {
+    if replies.bytes.len() <= 2 * ALLOWANCE_BYTES {
+        return Ok(None);
+    }
+    let mut lease = server.reply_memory.lease();
+    lease.resize(replies.bytes.len());
+    if !lease.fits() {
+        server.options.metrics.shared.refused_answers.inc();
+        return Err(refusal("TRYAGAIN", "too many replies wait for their clients (CAUSEWAY_MAX_ANSWERS_BYTES)"));
+    }
+    Ok(Some(lease))
+}
+
+fn bug() -> CommandError {
+    tracing::error!("a command hit a bug in this server");
+    refusal("ERR", "the command hit a bug in this server; it changed nothing")
+}
+
+struct StepRunner<'a> {
+    server: &'a ServerState,
+    session: ClientSession,
+    keys: Keyspace<'a>,
+    replies: ReplyBuffer,
+}
+
+impl StepRunner<'_> {
+    /// Runs steps until the batch is large enough. Returns how many are finished.
+    fn steps(&mut self, steps: &[Step]) -> Result<usize> {
+        let mut began = None;
+        for (count, step) in (1_usize..).zip(steps) {
+            match step {
+                Step::Run(command) => self.command(command, None)?,
+                Step::Queued => self.replies.push(&Reply::Status("QUEUED"), self.session.resp)?,
+                Step::Exec(commands) => self.transaction(commands.as_deref())?,
+                Step::Fail(error) => self.replies.push_error(error),
+            }
+            if self.session.flushed_through.is_some() {
+                return Ok(count - 1);
+            }
+            let is_late = count.is_multiple_of(STEPS_PER_CLOCK_READING)
+                && began.get_or_insert_with(Instant::now).elapsed() > TIME_SLICE;
+            if is_late || self.keys.is_full() || self.replies.bytes.len() > ALLOWANCE_BYTES {
+                return Ok(count);
+            }
+        }
+        Ok(steps.len())
+    }
+
+    fn transaction(&mut self, commands: Option<&[Invocation]>) -> Result<()> {
+        let watched = self.session.watched.take();
+        let Some(commands) = commands else {
+            self.replies.push_error(&coded("EXECABORT", "Transaction discarded because of previous errors."));
+            return Ok(());
+        };
+        for (key, version) in watched.iter().flat_map(|watched| &watched.keys) {
+            if self.keys.version(key)?.as_ref() != Some(version) {
+                return self.replies.push(&Reply::NullArray, self.session.resp);
+            }
+        }
+        let began = Some(Instant::now());
+        self.replies.begin_array(commands.len());
+        commands.iter().try_for_each(|command| self.command(command, began))
+    }
+
+    fn command(&mut self, Invocation { spec, raw }: &Invocation, transaction: Option<Instant>) -> Result<()> {
+        let Self { server, session, keys, replies } = self;
+        let mut args = raw.words();
+        args.next();
+        match spec.call(&mut Call { name: spec.name, args, session, keys, server, transaction }) {
+            Ok(_) if session.flushed_through.is_some() => {}
+            Ok(reply) => replies.push(&reply, session.resp)?,
+            Err(error) if error.reach == Reach::Command => replies.push_error(&error),
+            Err(refusal) => return Err(refusal),
+        }
+        Ok(())
+    }
+}

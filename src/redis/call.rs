@@ -1,0 +1,152 @@
+//! What a command works with: its arguments, its connection's session, and the keys.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::ServerState;
+use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
+use super::framing::Words;
+use super::keyspace::{KeyVersion, Keyspace};
+use super::numbers::integer;
+use super::reply::Resp;
+use crate::causality::Dot;
+use crate::replica::Key;
+use crate::security::auth::{Grant, Scope};
+
+/// The prefix of each database's keys. Database 0 has all other keys.
+pub(super) const DATABASES: [&str; 16] = [
+    "", "db1/", "db2/", "db3/", "db4/", "db5/", "db6/", "db7/", "db8/", "db9/", "db10/", "db11/", "db12/", "db13/",
+    "db14/", "db15/",
+];
+
+/// How long `EXEC` may keep all other writes waiting.
+const MAX_TRANSACTION: Duration = Duration::from_secs(5);
+
+pub(super) fn database_of(key: &str) -> usize {
+    if key.starts_with("db") { DATABASES.iter().rposition(|prefix| key.starts_with(prefix)).unwrap_or(0) } else { 0 }
+}
+
+/// The state of a connection that commands change. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct ClientSession {
+    pub(super) id: u64,
+    pub(super) resp: Resp,
+    pub(super) database: usize,
+    pub(super) name: Option<Arc<str>>,
+    pub(super) is_authenticated: bool,
+    /// `None` before `AUTH`, and on a node without tokens.
+    pub(super) grant: Option<Arc<Grant>>,
+    pub(super) watched: Option<Arc<Watchlist>>,
+    pub(super) last_write: Option<Dot>,
+    /// Set while a flush takes several ops: the last key that it has passed.
+    pub(super) flushed_through: Option<Key>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Watchlist {
+    pub(super) keys: BTreeMap<Key, KeyVersion>,
+    pub(super) memory_bytes: usize,
+}
+
+impl ClientSession {
+    pub(super) fn new(id: u64, server: &ServerState) -> Self {
+        Self { id, is_authenticated: server.options.clients.tokens().is_none(), ..Self::default() }
+    }
+}
+
+pub(super) struct Call<'a, 'k> {
+    /// In lower case.
+    pub(super) name: &'static str,
+    /// The arguments that the command has not taken yet.
+    pub(super) args: Words<'a>,
+    pub(super) session: &'a mut ClientSession,
+    pub(super) keys: &'a mut Keyspace<'k>,
+    pub(super) server: &'a ServerState,
+    /// When `EXEC` began, if the command is part of a transaction.
+    pub(super) transaction: Option<Instant>,
+}
+
+impl<'a> Call<'a, '_> {
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8]> {
+        self.args.next().ok_or(SYNTAX)
+    }
+
+    pub(super) fn integer(&mut self) -> Result<i64> {
+        integer(self.bytes()?).ok_or(NOT_AN_INTEGER)
+    }
+
+    /// Takes an option or a subcommand, in lower case.
+    pub(super) fn option(&mut self) -> Option<String> {
+        self.args.next().map(|word| shown(word).to_ascii_lowercase())
+    }
+
+    pub(super) fn database(&mut self) -> Result<usize> {
+        usize::try_from(self.integer()?)
+            .ok()
+            .filter(|index| *index < DATABASES.len())
+            .ok_or(error("DB index is out of range"))
+    }
+
+    /// Takes a key, and returns it as the store has it.
+    pub(super) fn key(&mut self) -> Result<Cow<'a, str>> {
+        let name = self.bytes()?;
+        self.key_in(self.session.database, name)
+    }
+
+    /// Takes all remaining arguments as keys.
+    pub(super) fn all_keys(&mut self) -> Result<Vec<Cow<'a, str>>> {
+        self.check_key_count(self.args.len())?;
+        (0..self.args.len()).map(|_| self.key()).collect()
+    }
+
+    /// Returns the remaining arguments in pairs.
+    pub(super) fn pairs(&self) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a>> {
+        let mut args = self.args.clone();
+        if !args.len().is_multiple_of(2) {
+            return Err(wrong_arity(self.name));
+        }
+        Ok(std::iter::from_fn(move || args.next().zip(args.next())))
+    }
+
+    pub(super) fn check_key_count(&self, keys: usize) -> Result<()> {
+        within(keys, self.server.options.limits.entries, "keys in a command", "CAUSEWAY_MAX_ENTRIES")
+    }
+
+    pub(super) fn key_in(&self, database: usize, name: &'a [u8]) -> Result<Cow<'a, str>> {
+        let not_text = |_| refusal("ERR", "a key must be UTF-8: let your library write keys as strings");
+        let name = std::str::from_utf8(name).map_err(not_text)?;
+        let key: Cow<'a, str> = if database == 0 { name.into() } else { [DATABASES[database], name].concat().into() };
+        match database_of(&key) {
+            own if own == database => self.check_covered(&key, "the key").map(|()| key),
+            other => {
+                Err(refusal("ERR", format!("keys that begin with db{other}/ are database {other}: use SELECT {other}")))
+            }
+        }
+    }
+
+    /// Refuses a key or a prefix that the token does not cover.
+    pub(super) fn check_covered(&self, text: &str, what: &str) -> Result<()> {
+        let Some(grant) = self.session.grant.as_ref().filter(|grant| !grant.is_for(text)) else { return Ok(()) };
+        Err(refusal(
+            "NOPERM",
+            format!("the token '{}' does not cover {what} '{}'", grant.name(), shown(text.as_bytes())),
+        ))
+    }
+
+    pub(super) fn require(&self, scope: Scope) -> Result<()> {
+        let Some(grant) = self.session.grant.as_ref().filter(|grant| !grant.has(scope)) else { return Ok(()) };
+        Err(refusal("NOPERM", format!("the token '{}' lacks the scope '{}'", grant.name(), scope.name())))
+    }
+
+    pub(super) fn check_duration(&self) -> Result<()> {
+        if self.transaction.is_some_and(|began| began.elapsed() > MAX_TRANSACTION) {
+            return Err(refusal(
+                "EXECABORT",
+                format!("Transaction discarded because it ran for {MAX_TRANSACTION:?}: split it"),
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,57 @@
+//! Counters, and strings that are numbers.
+
+use crate::redis::call::Call;
+use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, error};
+use crate::redis::numbers::{Decimal, integer};
+use crate::redis::reply::Reply;
+use crate::replica::Value;
+use crate::security::auth::Scope;
+
+pub(super) fn incr(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    add(call, &key, 1)
+}
+
+pub(super) fn decr(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    add(call, &key, -1)
+}
+
+pub(super) fn incrby(call: &mut Call) -> Result<Reply> {
+    let (key, amount) = (call.key()?, call.integer()?);
+    add(call, &key, amount)
+}
+
+pub(super) fn decrby(call: &mut Call) -> Result<Reply> {
+    let (key, amount) = (call.key()?, call.integer()?);
+    add(call, &key, amount.checked_neg().ok_or(error("decrement would overflow"))?)
+}
+
+/// A plain number stays plain. If two nodes made a counter of it, it would count twice.
+fn add(call: &mut Call, key: &str, amount: i64) -> Result<Reply> {
+    let old = call.keys.string(key)?;
+    let (before, is_counter) = match old.as_ref().map(|old| &old.value) {
+        None => (Some(0), true),
+        Some(Value::Counter(sum)) => (i64::try_from(*sum).ok(), true),
+        Some(plain) => {
+            call.require(Scope::Read)?;
+            (integer(&plain.bytes()), false)
+        }
+    };
+    let sum = before.ok_or(NOT_AN_INTEGER)?.checked_add(amount).ok_or(OVERFLOW)?;
+    if is_counter {
+        call.keys.add(key, old, amount.into())?;
+    } else {
+        call.keys.update(key, old.as_ref(), sum.to_string().as_bytes())?;
+    }
+    Ok(sum.into())
+}
+
+pub(super) fn incrbyfloat(call: &mut Call) -> Result<Reply> {
+    let (key, amount) = (call.key()?, call.bytes()?);
+    let old = call.keys.string(&key)?;
+    let before = old.as_ref().map_or(Some(Decimal::ZERO), |old| Decimal::parse(&old.value.bytes()));
+    let sum = before.ok_or(NOT_A_FLOAT)?.plus(Decimal::parse(amount).ok_or(NOT_A_FLOAT)?)?;
+    call.keys.update(&key, old.as_ref(), sum.as_bytes())?;
+    Ok(sum[..].into())
+}

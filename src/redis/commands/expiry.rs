@@ -1,0 +1,138 @@
+//! Expiry. All times are cluster time.
+
+use crate::causality::WallMs;
+use crate::redis::call::Call;
+use crate::redis::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
+use crate::redis::keyspace::Item;
+use crate::redis::numbers::integer;
+use crate::redis::reply::Reply;
+use crate::replica::Ttl;
+
+/// How a command counts time.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct TimeForm {
+    unit_ms: i64,
+    /// From the Unix epoch, and not from now.
+    is_absolute: bool,
+}
+
+impl TimeForm {
+    pub(super) const SECONDS: Self = Self { unit_ms: 1_000, is_absolute: false };
+    pub(super) const MILLIS: Self = Self { unit_ms: 1, is_absolute: false };
+    const UNIX_SECONDS: Self = Self { unit_ms: 1_000, is_absolute: true };
+    const UNIX_MILLIS: Self = Self { unit_ms: 1, is_absolute: true };
+
+    pub(super) fn of_option(option: &str) -> Option<Self> {
+        match option {
+            "ex" => Some(Self::SECONDS),
+            "px" => Some(Self::MILLIS),
+            "exat" => Some(Self::UNIX_SECONDS),
+            "pxat" => Some(Self::UNIX_MILLIS),
+            _ => None,
+        }
+    }
+
+    fn zero_ms(self, call: &Call) -> i64 {
+        if self.is_absolute { 0 } else { call.keys.now().0.cast_signed() }
+    }
+
+    /// Converts an argument to Unix milliseconds.
+    fn end(self, call: &Call, time: &[u8]) -> Result<i64> {
+        let ms = integer(time).ok_or(NOT_AN_INTEGER)?.checked_mul(self.unit_ms);
+        ms.and_then(|ms| ms.checked_add(self.zero_ms(call))).ok_or_else(|| invalid(call))
+    }
+
+    /// Like [`end`](Self::end), for an argument that must be above 0.
+    pub(super) fn positive_end(self, call: &Call, time: &[u8]) -> Result<i64> {
+        Some(self.end(call, time)?).filter(|end| *end > self.zero_ms(call)).ok_or_else(|| invalid(call))
+    }
+}
+
+fn invalid(call: &Call) -> CommandError {
+    format!("invalid expire time in '{}' command", call.name).into()
+}
+
+/// Returns `None` if the end is not in the future.
+pub(super) fn ttl_until(end_ms: i64, now: WallMs) -> Option<Ttl> {
+    u64::try_from(end_ms).ok().filter(|end| *end > now.0).map(|end| Ttl::Millis(end - now.0))
+}
+
+pub(super) fn expire(call: &mut Call) -> Result<Reply> {
+    set_end(call, TimeForm::SECONDS)
+}
+
+pub(super) fn pexpire(call: &mut Call) -> Result<Reply> {
+    set_end(call, TimeForm::MILLIS)
+}
+
+pub(super) fn expireat(call: &mut Call) -> Result<Reply> {
+    set_end(call, TimeForm::UNIX_SECONDS)
+}
+
+pub(super) fn pexpireat(call: &mut Call) -> Result<Reply> {
+    set_end(call, TimeForm::UNIX_MILLIS)
+}
+
+fn set_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
+    let (key, time, [nx, xx, gt, lt]) = (call.key()?, call.bytes()?, conditions(call)?);
+    let (end, now) = (form.end(call, time)?, call.keys.now());
+    let Some(Item { value, life }) = call.keys.get(&key)? else { return Ok(false.into()) };
+    let is_excluded = match life.end(now).map(|old| old.0.cast_signed()) {
+        None => xx || gt,
+        Some(old) => nx || (gt && end <= old) || (lt && end >= old),
+    };
+    match ttl_until(end, now) {
+        _ if is_excluded => return Ok(false.into()),
+        Some(ttl) => call.keys.renew(&key, value, ttl)?,
+        None => call.keys.remove(&key)?,
+    }
+    Ok(true.into())
+}
+
+/// Returns which of `NX`, `XX`, `GT` and `LT` are given.
+fn conditions(call: &mut Call) -> Result<[bool; 4]> {
+    let mut given = [false; 4];
+    for option in &mut call.args {
+        let index = [b"nx", b"xx", b"gt", b"lt"].iter().position(|known| option.eq_ignore_ascii_case(*known));
+        given[index.ok_or_else(|| format!("Unsupported option {}", shown(option)))?] = true;
+    }
+    match given {
+        [true, xx, gt, lt] if xx || gt || lt => {
+            Err(error("NX and XX, GT or LT options at the same time are not compatible"))
+        }
+        [_, _, true, true] => Err(error("GT and LT options at the same time are not compatible")),
+        _ => Ok(given),
+    }
+}
+
+pub(super) fn persist(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let expiring = call.keys.get(&key)?.filter(|item| item.life.end(call.keys.now()).is_some());
+    let Some(item) = expiring else { return Ok(false.into()) };
+    call.keys.renew(&key, item.value, Ttl::Unlimited).map(|()| true.into())
+}
+
+pub(super) fn ttl(call: &mut Call) -> Result<Reply> {
+    get_end(call, TimeForm::SECONDS)
+}
+
+pub(super) fn pttl(call: &mut Call) -> Result<Reply> {
+    get_end(call, TimeForm::MILLIS)
+}
+
+pub(super) fn expiretime(call: &mut Call) -> Result<Reply> {
+    get_end(call, TimeForm::UNIX_SECONDS)
+}
+
+pub(super) fn pexpiretime(call: &mut Call) -> Result<Reply> {
+    get_end(call, TimeForm::UNIX_MILLIS)
+}
+
+fn get_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
+    let key = call.key()?;
+    Ok(Reply::Integer(match call.keys.get(&key)?.map(|item| item.life.end(call.keys.now())) {
+        None => -2,
+        Some(None) => -1,
+        Some(Some(end)) => (end.0.cast_signed() - form.zero_ms(call)).saturating_add(form.unit_ms / 2) / form.unit_ms,
+    }))
+}

@@ -1,0 +1,72 @@
+//! Keys of any type.
+
+use crate::redis::call::Call;
+use crate::redis::error::{CommandError, Result, SYNTAX, error};
+use crate::redis::keyspace::Item;
+use crate::redis::reply::{OK, Reply};
+
+const SAME_KEY: CommandError = error("source and destination objects are the same");
+
+pub(super) fn del(call: &mut Call) -> Result<Reply> {
+    let keys = call.all_keys()?;
+    keys.iter().map(|key| call.keys.delete(key).map(usize::from)).sum::<Result<usize>>().map(Reply::from)
+}
+
+pub(super) fn exists(call: &mut Call) -> Result<Reply> {
+    let keys = call.all_keys()?;
+    keys.iter().map(|key| Ok(usize::from(call.keys.get(key)?.is_some()))).sum::<Result<usize>>().map(Reply::from)
+}
+
+pub(super) fn type_of(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    Ok(Reply::Status(call.keys.get(&key)?.as_ref().map_or("none", type_name)))
+}
+
+pub(super) fn type_name(item: &Item) -> &'static str {
+    if item.value.map().is_some() { "hash" } else { "string" }
+}
+
+pub(super) fn rename(call: &mut Call) -> Result<Reply> {
+    rename_key(call, true).map(|_| OK)
+}
+
+pub(super) fn renamenx(call: &mut Call) -> Result<Reply> {
+    rename_key(call, false).map(Reply::from)
+}
+
+fn rename_key(call: &mut Call, may_replace: bool) -> Result<bool> {
+    let (from, to) = (call.key()?, call.key()?);
+    call.keys.get(&from)?.ok_or(error("no such key"))?;
+    Ok(from != to && copy_key(call, &from, &to, may_replace)? && call.keys.delete(&from)?)
+}
+
+pub(super) fn copy(call: &mut Call) -> Result<Reply> {
+    let (from, name) = (call.key()?, call.bytes()?);
+    let (mut database, mut may_replace) = (call.session.database, false);
+    while let Some(option) = call.option() {
+        match &option[..] {
+            "db" => database = call.database()?,
+            "replace" => may_replace = true,
+            _ => return Err(SYNTAX),
+        }
+    }
+    let to = call.key_in(database, name)?;
+    copy_key(call, &from, &to, may_replace).map(Reply::from)
+}
+
+pub(super) fn move_to(call: &mut Call) -> Result<Reply> {
+    let (name, database) = (call.bytes()?, call.database()?);
+    let (from, to) = (call.key_in(call.session.database, name)?, call.key_in(database, name)?);
+    Ok((copy_key(call, &from, &to, false)? && call.keys.delete(&from)?).into())
+}
+
+/// Returns whether the key was copied.
+fn copy_key(call: &mut Call, from: &str, to: &str, may_replace: bool) -> Result<bool> {
+    if from == to {
+        return Err(SAME_KEY);
+    }
+    match call.keys.get(from)? {
+        Some(item) if may_replace || call.keys.get(to)?.is_none() => call.keys.put(to, item).map(|()| true),
+        _ => Ok(false),
+    }
+}

@@ -1,0 +1,136 @@
+//! Commands that describe the server. They answer what libraries and tools need to go on, and nothing that needs the scope
+//! `status`.
+
+use std::fmt::{Display, Write};
+use std::sync::atomic::Ordering;
+
+use super::{Access, COMMANDS, CommandSpec, Group, find};
+use crate::redis::call::Call;
+use crate::redis::error::{CommandError, Result, shown, wrong_arity};
+use crate::redis::glob::Glob;
+use crate::redis::reply::Reply;
+
+/// The Redis whose commands and replies the node has. Libraries choose their commands by it.
+pub(super) const REDIS_VERSION: &str = "7.0.0";
+
+const SETTINGS: [(&str, &str); 8] = [
+    ("appendfsync", "always"),
+    ("appendonly", "yes"),
+    ("databases", "16"),
+    ("maxmemory", "0"),
+    ("maxmemory-policy", "noeviction"),
+    ("notify-keyspace-events", ""),
+    ("save", ""),
+    ("timeout", "0"),
+];
+
+/// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
+pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
+    let (usage, name) = (find(call.name.as_bytes()).map_or("", |spec| spec.usage), shown(subcommand));
+    if !name.is_empty()
+        && usage.split(|letter: char| !letter.is_uppercase()).any(|known| known.eq_ignore_ascii_case(&name))
+    {
+        return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
+    }
+    format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
+}
+
+type InfoField<'a> = (&'a str, &'a dyn Display);
+
+pub(super) fn info(call: &mut Call) -> Result<Reply> {
+    let (server, uptime) = (call.server, call.server.started.elapsed().as_secs());
+    let sections: [(&str, &[InfoField]); 6] = [
+        (
+            "Server",
+            &[
+                ("redis_version", &REDIS_VERSION),
+                ("redis_mode", &"standalone"),
+                ("server_name", &"causeway"),
+                ("causeway_version", &env!("CARGO_PKG_VERSION")),
+                ("causeway_node", &server.node.members().own),
+                ("tcp_port", &server.options.port),
+                ("uptime_in_seconds", &uptime),
+            ],
+        ),
+        ("Memory", &[("maxmemory", &0), ("maxmemory_policy", &"noeviction")]),
+        ("Persistence", &[("loading", &0), ("aof_enabled", &1)]),
+        ("Stats", &[("total_connections_received", &server.connections.load(Ordering::Relaxed))]),
+        ("Replication", &[("role", &"master"), ("connected_slaves", &0)]),
+        ("Cluster", &[("cluster_enabled", &0)]),
+    ];
+    let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
+    let wants_all = call.args.len() == 0 || ["all", "default", "everything"].into_iter().any(is_named);
+    let texts = sections.into_iter().filter(|(title, _)| wants_all || is_named(title)).map(|(title, fields)| {
+        fields.iter().fold(format!("# {title}\r\n"), |mut text, (name, value)| {
+            write!(text, "{name}:{value}\r\n").expect("writing to memory can't fail");
+            text
+        })
+    });
+    Ok(Reply::Verbatim(texts.collect::<Vec<_>>().join("\r\n")))
+}
+
+pub(super) fn config(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.bytes()?;
+    if !subcommand.eq_ignore_ascii_case(b"get") || call.args.len() == 0 {
+        return Err(subcommand_error(call, subcommand));
+    }
+    let matches = |pattern: &[u8], name: &str| {
+        Glob::new(&pattern.to_ascii_lowercase()).is_ok_and(|glob| glob.matches(name.as_bytes()))
+    };
+    Ok(Reply::map(SETTINGS.into_iter().filter(|(name, _)| call.args.clone().any(|pattern| matches(pattern, name)))))
+}
+
+pub(super) fn time(call: &mut Call) -> Result<Reply> {
+    let now_ms = call.keys.now().0;
+    Ok(Reply::array([now_ms / 1_000, now_ms % 1_000 * 1_000].map(|part| Reply::from(&part.to_string()[..]))))
+}
+
+pub(super) fn command(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.args.next().unwrap_or(b"info");
+    call.check_key_count(call.args.len())?;
+    let named: Vec<_> = match call.args.len() {
+        0 => COMMANDS.iter().map(Some).collect(),
+        _ => call.args.clone().map(find).collect(),
+    };
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"count", 0) => Ok(COMMANDS.len().into()),
+        (b"list", 0) => Ok(Reply::array(COMMANDS.iter().map(|spec| spec.name))),
+        (b"info", _) => Ok(Reply::array(named.into_iter().map(|spec| spec.map(describe)))),
+        (b"docs", _) => Ok(Reply::map(named.into_iter().flatten().map(|spec| (spec.name, document(spec))))),
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+fn describe(spec: &CommandSpec) -> Reply {
+    let flag = match spec.access {
+        Access::Open => Some("no_auth"),
+        Access::Token => None,
+        Access::Read | Access::Scan => Some("readonly"),
+        Access::Write | Access::Update => Some("write"),
+    };
+    let first_last_step: [i64; 3] = match spec.usage {
+        "key [key ...]" => [1, -1, 1],
+        "key value [key value ...]" => [1, -1, 2],
+        usage if usage.starts_with("key newkey") => [1, 2, 1],
+        usage if usage.starts_with("key") => [1, 1, 1],
+        _ => [0, 0, 0],
+    };
+    let head = [spec.name.into(), spec.arity.into(), Reply::Set(flag.into_iter().map(Reply::Status).collect())];
+    // Categories, tips, key specifications and subcommands.
+    let details = [(); 4].map(|()| Reply::Set(Vec::new()));
+    Reply::array(head.into_iter().chain(first_last_step.map(Reply::from)).chain(details))
+}
+
+/// `redis-cli` shows this as help and hints.
+fn document(spec: &CommandSpec) -> Reply {
+    let group = match spec.group {
+        Group::Strings | Group::Counters => "string",
+        Group::Keys | Group::Expiry | Group::Scans => "generic",
+        Group::Hashes => "hash",
+        Group::Transactions => "transactions",
+        Group::Connection => "connection",
+        Group::Server => "server",
+    };
+    let arguments = spec.usage.split_whitespace().map(|word| Reply::map([("name", word), ("type", "string")]));
+    Reply::map([("summary", spec.summary.into()), ("group", group.into()), ("arguments", Reply::array(arguments))])
+}

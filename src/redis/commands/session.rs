@@ -1,0 +1,122 @@
+//! Commands that set up a connection.
+
+use super::server::{REDIS_VERSION, subcommand_error};
+use crate::redis::call::{Call, ClientSession};
+use crate::redis::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
+use crate::redis::numbers::integer;
+use crate::redis::reply::{OK, Reply, Resp};
+
+const MAX_NAME_BYTES: usize = 1_024;
+
+pub(super) fn hello(call: &mut Call) -> Result<Reply> {
+    let resp = match call.args.next().map(integer) {
+        None => call.session.resp,
+        Some(Some(2)) => Resp::Two,
+        Some(Some(3)) => Resp::Three,
+        Some(Some(_)) => return Err(coded("NOPROTO", "unsupported protocol version")),
+        Some(None) => return Err(error("Protocol version is not an integer or out of range")),
+    };
+    while let Some(option) = call.args.next() {
+        match (&option.to_ascii_lowercase()[..], call.args.len()) {
+            (b"auth", 2..) => call.bytes().and_then(|_user| authenticate(call))?,
+            (b"setname", 1..) => set_name(call)?,
+            _ => return Err(format!("Syntax error in HELLO option '{}'", shown(option)).into()),
+        }
+    }
+    if !call.session.is_authenticated {
+        return Err(coded(
+            "NOAUTH",
+            "HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option \
+             can be used to authenticate the client and select the RESP protocol version at the same time",
+        ));
+    }
+    call.session.resp = resp;
+    Ok(Reply::map([
+        ("server", "redis".into()),
+        ("version", REDIS_VERSION.into()),
+        ("proto", Reply::Integer(resp as i64)),
+        ("id", call.session.id.cast_signed().into()),
+        ("mode", "standalone".into()),
+        ("role", "master".into()),
+        ("modules", Reply::Array(Vec::new())),
+    ]))
+}
+
+pub(super) fn auth(call: &mut Call) -> Result<Reply> {
+    match call.args.len() {
+        1 if call.server.options.clients.tokens().is_none() => Err(error(
+            "AUTH <password> called without any password configured for the default user. Are you sure your \
+             configuration is correct?",
+        )),
+        1 => authenticate(call).map(|()| OK),
+        2 => call.bytes().and_then(|_user| authenticate(call)).map(|()| OK),
+        _ => Err(SYNTAX),
+    }
+}
+
+/// Takes a password. A node without tokens accepts any, so that clients can get theirs before the nodes do.
+fn authenticate(call: &mut Call) -> Result<()> {
+    let password = String::from_utf8_lossy(call.bytes()?);
+    let Some(tokens) = call.server.options.clients.tokens() else { return Ok(()) };
+    // A password that was read from a file may have a byte order mark and a line break.
+    let grant = tokens.find(password.trim_start_matches('\u{feff}').trim());
+    call.session.grant = Some(grant.ok_or(coded("WRONGPASS", "invalid username-password pair or user is disabled."))?);
+    call.session.is_authenticated = true;
+    Ok(())
+}
+
+fn set_name(call: &mut Call) -> Result<()> {
+    let name = call.bytes()?;
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(error("Client names cannot contain spaces, newlines or special characters."));
+    }
+    if name.len() > MAX_NAME_BYTES {
+        return Err(format!("a client name may have {MAX_NAME_BYTES} bytes").into());
+    }
+    call.session.name = (!name.is_empty()).then(|| String::from_utf8_lossy(name).into());
+    Ok(())
+}
+
+pub(super) fn select(call: &mut Call) -> Result<Reply> {
+    call.session.database = call.database()?;
+    Ok(OK)
+}
+
+pub(super) fn client(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.bytes()?;
+    let ClientSession { id, name, database, resp, .. } = &*call.session;
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"id", 0) => Ok(id.cast_signed().into()),
+        (b"getname", 0) => Ok(name.as_deref().into()),
+        (b"info", 0) => {
+            let name = name.as_deref().unwrap_or_default();
+            Ok(Reply::Verbatim(format!("id={id} name={name} db={database} resp={}\n", *resp as u8)))
+        }
+        (b"setname", 1) => set_name(call).map(|()| OK),
+        // Libraries send their name and version. Nothing here shows them.
+        (b"setinfo", 2) => Ok(OK),
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+pub(super) fn ping(call: &mut Call) -> Result<Reply> {
+    match call.args.len() {
+        0 => Ok(Reply::Status("PONG")),
+        1 => echo(call),
+        _ => Err(wrong_arity(call.name)),
+    }
+}
+
+pub(super) fn echo(call: &mut Call) -> Result<Reply> {
+    call.bytes().map(Reply::from)
+}
+
+pub(super) fn reset(call: &mut Call) -> Result<Reply> {
+    *call.session = ClientSession::new(call.session.id, call.server);
+    Ok(Reply::Status("RESET"))
+}
+
+/// The pipeline ends the connection.
+pub(super) fn quit(_: &mut Call) -> Result<Reply> {
+    Ok(OK)
+}

@@ -1,0 +1,191 @@
+//! Strings.
+
+use super::expiry::{TimeForm, ttl_until};
+use crate::redis::call::Call;
+use crate::redis::error::{Result, SYNTAX, error};
+use crate::redis::keyspace::{Item, Life};
+use crate::redis::reply::{OK, Reply, check_size};
+use crate::replica::Ttl;
+use crate::security::auth::Scope;
+
+fn value_of(item: Option<Item>) -> Reply {
+    item.map(|item| item.value).into()
+}
+
+pub(super) fn get(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    call.keys.string(&key).map(value_of)
+}
+
+/// The options of `SET` and `GETEX`.
+#[derive(Default)]
+struct StringOptions<'a> {
+    /// `XX` or `NX`.
+    must_exist: Option<bool>,
+    returns_old: bool,
+    life: Option<LifeOption>,
+    /// The number after `EX` and the like.
+    time: &'a [u8],
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum LifeOption {
+    Keep,
+    Persist,
+    End(TimeForm),
+}
+
+impl<'a> StringOptions<'a> {
+    fn take(call: &mut Call<'a, '_>) -> Result<Self> {
+        /// An option may be repeated, but excludes its alternatives.
+        fn choose<T: Copy + PartialEq>(slot: &mut Option<T>, choice: T) -> Result<()> {
+            if *slot.get_or_insert(choice) == choice { Ok(()) } else { Err(SYNTAX) }
+        }
+        let mut options = Self::default();
+        while let Some(option) = call.option() {
+            match (call.name, &option[..]) {
+                ("set", "nx" | "xx") => choose(&mut options.must_exist, option == "xx")?,
+                ("set", "get") => options.returns_old = true,
+                ("set", "keepttl") => choose(&mut options.life, LifeOption::Keep)?,
+                ("getex", "persist") => choose(&mut options.life, LifeOption::Persist)?,
+                (_, other) => {
+                    choose(&mut options.life, LifeOption::End(TimeForm::of_option(other).ok_or(SYNTAX)?))?;
+                    options.time = call.bytes()?;
+                }
+            }
+        }
+        Ok(options)
+    }
+
+    /// Returns `None` if the end is not in the future.
+    fn ttl(&self, call: &Call) -> Result<Option<Ttl>> {
+        let Some(LifeOption::End(form)) = self.life else { return Ok(Some(Ttl::Unlimited)) };
+        Ok(ttl_until(form.positive_end(call, self.time)?, call.keys.now()))
+    }
+}
+
+pub(super) fn set(call: &mut Call) -> Result<Reply> {
+    let (key, value, options) = (call.key()?, call.bytes()?, StringOptions::take(call)?);
+    set_with(call, &key, value, options)
+}
+
+fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) -> Result<Reply> {
+    let (ttl, keeps_life) = (options.ttl(call)?, options.life == Some(LifeOption::Keep));
+    let old = if options.returns_old {
+        call.require(Scope::Read)?;
+        call.keys.string(key)?
+    } else if keeps_life || options.must_exist.is_some() {
+        call.keys.get(key)?
+    } else {
+        None
+    };
+    let applies = options.must_exist.is_none_or(|must_exist| must_exist == old.is_some());
+    match ttl {
+        _ if !applies => {}
+        Some(ttl) => call.keys.set(key, value, if keeps_life { Life::kept(old.as_ref()) } else { Life::New(ttl) })?,
+        None => drop(call.keys.delete(key)?),
+    }
+    Ok(if options.returns_old { value_of(old) } else { applies.then_some(OK).into() })
+}
+
+pub(super) fn setex(call: &mut Call) -> Result<Reply> {
+    let (key, time, value) = (call.key()?, call.bytes()?, call.bytes()?);
+    let form = if call.name == "psetex" { TimeForm::MILLIS } else { TimeForm::SECONDS };
+    set_with(call, &key, value, StringOptions { life: Some(LifeOption::End(form)), time, ..StringOptions::default() })
+}
+
+pub(super) fn getset(call: &mut Call) -> Result<Reply> {
+    let (key, value) = (call.key()?, call.bytes()?);
+    set_with(call, &key, value, StringOptions { returns_old: true, ..StringOptions::default() })
+}
+
+pub(super) fn getdel(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let old = call.keys.string(&key)?;
+    call.keys.delete(&key)?;
+    Ok(value_of(old))
+}
+
+pub(super) fn getex(call: &mut Call) -> Result<Reply> {
+    let (key, options) = (call.key()?, StringOptions::take(call)?);
+    let Some(Item { value, life }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
+    match options.ttl(call)? {
+        Some(Ttl::Unlimited) if options.life.is_none() || life.end(call.keys.now()).is_none() => {}
+        Some(ttl) => call.keys.renew(&key, value.clone(), ttl)?,
+        None => call.keys.remove(&key)?,
+    }
+    Ok(value.into())
+}
+
+pub(super) fn mget(call: &mut Call) -> Result<Reply> {
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    for key in call.all_keys()? {
+        check_size(bytes, call.server.options.limits.answer_bytes)?;
+        let item = call.keys.get(&key)?.filter(|item| item.value.map().is_none());
+        bytes += item.as_ref().map_or(0, |item| item.value.size());
+        values.push(value_of(item));
+    }
+    Ok(Reply::Array(values))
+}
+
+pub(super) fn mset(call: &mut Call) -> Result<Reply> {
+    call.check_key_count(call.args.len() / 2)?;
+    for (name, value) in call.pairs()? {
+        let key = call.key_in(call.session.database, name)?;
+        call.keys.set(&key, value, Life::UNLIMITED)?;
+    }
+    Ok(OK)
+}
+
+pub(super) fn msetnx(call: &mut Call) -> Result<Reply> {
+    call.check_key_count(call.args.len() / 2)?;
+    for (name, _) in call.pairs()? {
+        if call.keys.get(&call.key_in(call.session.database, name)?)?.is_some() {
+            return Ok(false.into());
+        }
+    }
+    mset(call).map(|_| true.into())
+}
+
+fn bytes_of(item: Option<&Item>) -> std::borrow::Cow<'_, [u8]> {
+    item.map(|item| item.value.bytes()).unwrap_or_default()
+}
+
+pub(super) fn append(call: &mut Call) -> Result<Reply> {
+    let (key, suffix) = (call.key()?, call.bytes()?);
+    let old = call.keys.string(&key)?;
+    let bytes = [&bytes_of(old.as_ref()), suffix].concat();
+    call.keys.update(&key, old.as_ref(), &bytes)?;
+    Ok(bytes.len().into())
+}
+
+pub(super) fn strlen(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    Ok(bytes_of(call.keys.string(&key)?.as_ref()).len().into())
+}
+
+pub(super) fn getrange(call: &mut Call) -> Result<Reply> {
+    let (key, start, end) = (call.key()?, call.integer()?, call.integer()?);
+    let item = call.keys.string(&key)?;
+    let bytes = bytes_of(item.as_ref());
+    if start < 0 && end < start {
+        return Ok("".into());
+    }
+    let [start, end] = [start, end].map(|at| if at < 0 { (at + bytes.len() as i64).max(0) } else { at } as usize);
+    Ok(bytes.get(start..bytes.len().min(end + 1)).unwrap_or_default().into())
+}
+
+pub(super) fn setrange(call: &mut Call) -> Result<Reply> {
+    let (key, offset, part) = (call.key()?, call.integer()?, call.bytes()?);
+    let offset = usize::try_from(offset).map_err(|_| error("offset is out of range"))?;
+    let old = call.keys.string(&key)?;
+    let mut bytes = bytes_of(old.as_ref()).into_owned();
+    if !part.is_empty() {
+        let end = offset.saturating_add(part.len());
+        call.keys.check_value(end)?;
+        bytes.resize(bytes.len().max(end), 0);
+        bytes[offset..end].copy_from_slice(part);
+        call.keys.update(&key, old.as_ref(), &bytes)?;
+    }
+    Ok(bytes.len().into())
+}

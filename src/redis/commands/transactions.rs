@@ -1,0 +1,71 @@
+//! Transactions and `WAIT`. The [pipeline](crate::redis::pipeline) queues the commands of a transaction, and the
+//! [batch](crate::redis::batch) runs them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::node::NodeHandle;
+use crate::redis::call::{Call, ClientSession};
+use crate::redis::error::{NOT_AN_INTEGER, Result, error, within};
+use crate::redis::framing::Words;
+use crate::redis::numbers::integer;
+use crate::redis::reply::{OK, Reply};
+
+/// The memory of a watched key, without its text and its siblings.
+const WATCH_BYTES: usize = 96;
+/// Stands for no timeout.
+const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+pub(super) fn multi(_: &mut Call) -> Result<Reply> {
+    Ok(OK)
+}
+
+pub(super) fn exec(_: &mut Call) -> Result<Reply> {
+    Err(error("EXEC without MULTI"))
+}
+
+pub(super) fn watch(call: &mut Call) -> Result<Reply> {
+    let keys = call.all_keys()?;
+    let watched = Arc::make_mut(call.session.watched.get_or_insert_default());
+    for key in keys {
+        if !watched.keys.contains_key(&*key) {
+            let version = call.keys.version(&key)?.unwrap_or_default();
+            watched.memory_bytes += WATCH_BYTES + key.len() + size_of_val(&version[..]);
+            watched.keys.insert(key.into(), version);
+        }
+    }
+    let limits = call.server.options.limits;
+    within(watched.keys.len(), limits.entries, "watched keys", "CAUSEWAY_MAX_ENTRIES")?;
+    within(watched.memory_bytes, limits.request_bytes, "bytes of watched keys", "CAUSEWAY_MAX_REQUEST_BYTES")?;
+    Ok(OK)
+}
+
+pub(super) fn unwatch(call: &mut Call) -> Result<Reply> {
+    call.session.watched = None;
+    Ok(OK)
+}
+
+/// Answers `WAIT`. Outside a transaction, [`wait_for_peers`] comes first.
+pub(super) fn wait(call: &mut Call) -> Result<Reply> {
+    wait_arguments(&mut call.args)?;
+    let peers = NodeHandle::peers_with(&call.server.node.view(), call.session.last_write);
+    Ok(if call.keys.has_changes() { 0 } else { peers }.into())
+}
+
+/// Waits as the words of a `WAIT` command ask, if they are valid.
+pub(in crate::redis) async fn wait_for_peers(node: &NodeHandle, session: &ClientSession, words: Words<'_>) {
+    if session.is_authenticated
+        && let Ok((wanted, timeout)) = wait_arguments(words.skip(1))
+    {
+        node.until(timeout, |view| NodeHandle::peers_with(view, session.last_write) as i64 >= wanted).await;
+    }
+}
+
+fn wait_arguments<'a>(mut args: impl Iterator<Item = &'a [u8]>) -> Result<(i64, Duration)> {
+    let wanted = args.next().and_then(integer).ok_or(NOT_AN_INTEGER)?;
+    let timeout_ms = args.next().and_then(integer).ok_or(error("timeout is not an integer or out of range"))?;
+    match u64::try_from(timeout_ms).map_err(|_| error("timeout is negative"))? {
+        0 => Ok((wanted, LONGEST_WAIT)),
+        ms => Ok((wanted, Duration::from_millis(ms).min(LONGEST_WAIT))),
+    }
+}

@@ -1,0 +1,91 @@
+//! Errors of commands. Where Redis has the same error, the text is that of Redis 7.0, because libraries compare it.
+
+use std::borrow::Cow;
+
+use crate::node::SubmitError;
+use crate::replica::WriteError;
+use crate::storage::StorageError;
+
+pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CommandError {
+    /// The first word of the reply.
+    pub(super) code: &'static str,
+    pub(super) message: Cow<'static, str>,
+    pub(super) reach: Reach,
+}
+
+/// What an error applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// The command changed nothing, and the other commands of its transaction run, as in Redis.
+    Command,
+    /// A refusal: nothing of the batch is written. It may occur in the middle of a command.
+    Batch,
+    /// The batch may or may not have been written.
+    OutcomeUnknown,
+}
+
+pub(super) const SYNTAX: CommandError = error("syntax error");
+pub(super) const NOT_AN_INTEGER: CommandError = error("value is not an integer or out of range");
+pub(super) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
+pub(super) const OVERFLOW: CommandError = error("increment or decrement would overflow");
+pub(super) const WRONG_TYPE: CommandError =
+    coded("WRONGTYPE", "Operation against a key holding the wrong kind of value");
+
+pub(super) const fn error(message: &'static str) -> CommandError {
+    coded("ERR", message)
+}
+
+pub(super) const fn coded(code: &'static str, message: &'static str) -> CommandError {
+    CommandError { code, message: Cow::Borrowed(message), reach: Reach::Command }
+}
+
+pub(super) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>) -> CommandError {
+    CommandError { code, message: message.into(), reach: Reach::Batch }
+}
+
+/// Refuses an amount over a limit that `setting` sets.
+pub(super) fn within(amount: usize, limit: usize, what: &str, setting: &str) -> Result<()> {
+    if amount <= limit { Ok(()) } else { Err(refusal("ERR", format!("over the limit of {limit} {what} ({setting})"))) }
+}
+
+pub(super) fn wrong_arity(command: &str) -> CommandError {
+    format!("wrong number of arguments for '{command}' command").into()
+}
+
+/// Returns the beginning of a client's bytes, for a message.
+pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(128)])
+}
+
+impl From<String> for CommandError {
+    fn from(message: String) -> Self {
+        Self { code: "ERR", message: message.into(), reach: Reach::Command }
+    }
+}
+
+impl From<StorageError> for CommandError {
+    fn from(error: StorageError) -> Self {
+        refusal("ERR", format!("this node can't read its data: {error}"))
+    }
+}
+
+impl From<SubmitError> for CommandError {
+    fn from(error: SubmitError) -> Self {
+        let message = error.to_string();
+        match error {
+            SubmitError::Overloaded(_) | SubmitError::OlderPeer(_) => refusal("TRYAGAIN", message),
+            SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
+                Self { reach: Reach::OutcomeUnknown, ..refusal("ERR", message) }
+            }
+            SubmitError::Draining(_)
+            | SubmitError::DiskFull(_)
+            | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
+                refusal("READONLY", message)
+            }
+            SubmitError::Refused(_) => refusal("ERR", message),
+        }
+    }
+}

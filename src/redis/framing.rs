@@ -1,0 +1,207 @@
+//! Cuts bytes into requests: arrays of bulk strings, or inline commands as people type them.
+//!
+//! The parser looks at each byte once, however the bytes are split, and refuses a length as soon as it is announced. The
+//! decoder of the crate `redis-protocol` does neither, and recurses into nested arrays without a limit; the tests use that
+//! crate as a second implementation.
+
+use super::error::{CommandError, Result};
+use super::numbers::integer;
+
+/// The longest inline command, as in Redis.
+const MAX_LINE_BYTES: usize = 64 << 10;
+const LENGTH_BYTES: usize = size_of::<u32>();
+/// Most requests fit, so their buffer never grows.
+const USUAL_BYTES: usize = 128;
+
+/// A command's name and arguments.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct RawCommand {
+    /// Each word after its length.
+    bytes: Vec<u8>,
+    words: usize,
+}
+
+impl RawCommand {
+    pub(super) fn words(&self) -> Words<'_> {
+        Words { bytes: &self.bytes, left: self.words }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes.len().max(USUAL_BYTES) + 2 * size_of::<Self>()
+    }
+
+    fn begin_word(&mut self, length: usize) {
+        self.bytes.extend_from_slice(&(length as u32).to_ne_bytes());
+        self.words += 1;
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Words<'a> {
+    bytes: &'a [u8],
+    left: usize,
+}
+
+impl<'a> Iterator for Words<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (length, rest) = self.bytes.split_first_chunk()?;
+        let (word, rest) = rest.split_at(u32::from_ne_bytes(*length) as usize);
+        *self = Self { bytes: rest, left: self.left - 1 };
+        Some(word)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.left, Some(self.left))
+    }
+}
+
+impl ExactSizeIterator for Words<'_> {}
+
+#[derive(Default)]
+pub(super) struct Parser {
+    command: RawCommand,
+    /// The beginning of a line whose end has not arrived.
+    line: Vec<u8>,
+    /// Words of the array that have not begun.
+    missing_words: usize,
+    /// Bytes of the current word that have not arrived, with the line break after it.
+    missing_bytes: usize,
+}
+
+impl Parser {
+    /// Takes bytes from `input` until a command is complete. After an error, the connection must end.
+    pub(super) fn parse(&mut self, input: &mut &[u8], max_bytes: usize) -> Result<Option<RawCommand>> {
+        while !input.is_empty() {
+            if self.missing_bytes > 0 {
+                self.take_word(input)?;
+            } else {
+                self.take_line(input, max_bytes)?;
+            }
+            if self.missing_bytes == 0 && self.missing_words == 0 && self.command.words > 0 {
+                return Ok(Some(std::mem::take(&mut self.command)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.command.bytes.len() + self.line.len()
+    }
+
+    fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
+        let (part, rest) = input.split_at(self.missing_bytes.min(input.len()));
+        *input = rest;
+        let bytes = &mut self.command.bytes;
+        bytes.extend_from_slice(part);
+        self.missing_bytes -= part.len();
+        if self.missing_bytes == 0 {
+            if !bytes.ends_with(b"\r\n") {
+                return Err(protocol_error("a bulk string is longer or shorter than announced"));
+            }
+            bytes.truncate(bytes.len() - 2);
+        }
+        Ok(())
+    }
+
+    fn take_line(&mut self, input: &mut &[u8], max_bytes: usize) -> Result<()> {
+        let end = input.iter().position(|byte| *byte == b'\n');
+        let part = &input[..end.unwrap_or(input.len())];
+        *input = input.get(part.len() + 1..).unwrap_or_default();
+        if self.line.len() + part.len() > MAX_LINE_BYTES.min(max_bytes) {
+            return Err(protocol_error("too big inline request"));
+        }
+        if end.is_some() && self.line.is_empty() {
+            return self.read_line(part, max_bytes);
+        }
+        self.line.extend_from_slice(part);
+        if end.is_none() {
+            return Ok(());
+        }
+        let line = std::mem::take(&mut self.line);
+        self.read_line(&line, max_bytes)
+    }
+
+    fn read_line(&mut self, line: &[u8], max_bytes: usize) -> Result<()> {
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        if self.missing_words > 0 {
+            return self.read_length(line, max_bytes);
+        }
+        // Files for `redis-cli --pipe` come from editors.
+        match line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line) {
+            [b'*', count @ ..] => {
+                let count = integer(count).filter(|count| *count <= (max_bytes / LENGTH_BYTES) as i64);
+                self.missing_words = count.ok_or_else(|| protocol_error("invalid multibulk length"))?.max(0) as usize;
+                self.command.bytes = Vec::with_capacity(USUAL_BYTES);
+            }
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+                return Err(protocol_error("this is UTF-16; save the commands as UTF-8"));
+            }
+            inline => {
+                self.command = split_inline(inline).ok_or_else(|| protocol_error("unbalanced quotes in request"))?
+            }
+        }
+        Ok(())
+    }
+
+    fn read_length(&mut self, line: &[u8], max_bytes: usize) -> Result<()> {
+        let [b'$', length @ ..] = line else {
+            return Err(protocol_error(&format!(
+                "expected '$', got '{}'",
+                line.first().map_or(' ', |byte| char::from(*byte))
+            )));
+        };
+        let length = integer(length).and_then(|length| usize::try_from(length).ok());
+        let length = length.ok_or_else(|| protocol_error("invalid bulk length"))?;
+        if length.saturating_add(self.command.bytes.len()) > max_bytes {
+            return Err(protocol_error(&format!("invalid bulk length: a command may have {max_bytes} bytes")));
+        }
+        self.command.begin_word(length);
+        self.missing_words -= 1;
+        self.missing_bytes = length + 2;
+        Ok(())
+    }
+}
+
+fn protocol_error(problem: &str) -> CommandError {
+    format!("Protocol error: {problem}").into()
+}
+
+/// Splits a line at blanks, except inside quotes. `None`: a quote is not closed, or a word continues after it.
+fn split_inline(line: &[u8]) -> Option<RawCommand> {
+    let (mut command, mut rest) = (RawCommand::default(), line.trim_ascii_start());
+    while !rest.is_empty() {
+        let plain = rest.iter().take_while(|byte| !byte.is_ascii_whitespace() && !b"\"'".contains(byte)).count();
+        let mut word = rest[..plain].to_vec();
+        rest = match &rest[plain..] {
+            [quote @ (b'"' | b'\''), quoted @ ..] => unquote(*quote, quoted, &mut word)?,
+            rest => rest,
+        };
+        rest = rest.first().is_none_or(u8::is_ascii_whitespace).then_some(rest.trim_ascii_start())?;
+        command.begin_word(word.len());
+        command.bytes.extend(word);
+    }
+    Some(command)
+}
+
+/// Appends the text up to the closing quote to `word`, and returns what follows it.
+fn unquote<'a>(quote: u8, mut text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    loop {
+        let (byte, taken) = match (quote, text) {
+            (_, []) => return None,
+            (_, [first, rest @ ..]) if *first == quote => return Some(rest),
+            (b'"', [b'\\', b'x', high, low, ..]) if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                ((digit(*high)? * 16 + digit(*low)?) as u8, 4)
+            }
+            (b'"', [b'\\', letter, ..]) => {
+                (b"nrtba".iter().position(|known| known == letter).map_or(*letter, |at| b"\n\r\t\x08\x07"[at]), 2)
+            }
+            (_, [b'\\', b'\'', ..]) => (b'\'', 2),
+            (_, [first, ..]) => (*first, 1),
+        };
+        word.push(byte);
+        text = &text[taken..];
+    }
+}

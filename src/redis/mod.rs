@@ -1,0 +1,128 @@
+//! The Redis protocol: a second way to the same keys. `docs/redis.md` describes it for users.
+//!
+//! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
+//! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
+//! [`batch`], on a [`keyspace`] that collects their net effect. A batch that only reads uses a snapshot. Any other is a
+//! transaction of the node, and becomes one op.
+//!
+//! Invariants:
+//! - A reply is sent only when all that its command read or wrote is durable.
+//! - A command changes nothing but its keyspace and a copy of its session, so a refused batch leaves no trace.
+//! - Memory is bounded ([`memory`]).
+//! - This module does not decide anything about causality, or import `http`.
+
+mod batch;
+mod call;
+mod commands;
+mod connection;
+mod cursors;
+mod error;
+mod framing;
+mod glob;
+mod keyspace;
+mod memory;
+mod numbers;
+mod pipeline;
+mod reply;
+mod socket;
+mod telemetry;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Instant;
+
+use opentelemetry_sdk::trace::Sampler;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+
+use self::connection::RedisConnection;
+use self::cursors::ScanCursors;
+use self::memory::Budget;
+use crate::listen::{ConnectionRefusal, WireProtocol};
+use crate::node::NodeHandle;
+use crate::security::auth::ClientAccess;
+pub use telemetry::RedisMetrics;
+
+/// How many commands walk over keys at once. Others wait for their turn.
+const MAX_SCANS: usize = 4;
+
+#[derive(Clone, Copy, Debug)]
+pub struct RedisLimits {
+    /// Bytes of a written key.
+    pub key_bytes: usize,
+    /// Bytes of a written value, or of a whole hash.
+    pub value_bytes: usize,
+    /// Bytes of a command, of the commands of a transaction, and of an op.
+    pub request_bytes: usize,
+    /// Keys of a command, and of an op.
+    pub entries: usize,
+    /// Bytes of a reply, without its last value.
+    pub answer_bytes: usize,
+    /// Bytes of all commands in memory.
+    pub bodies_bytes: usize,
+    /// Bytes of all replies in memory.
+    pub answers_bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct RedisOptions {
+    pub limits: RedisLimits,
+    /// The port that `INFO` names.
+    pub port: u16,
+    pub clients: ClientAccess,
+    /// Decides which batches get a span. Without it, none does.
+    pub sampler: Option<Sampler>,
+    pub metrics: RedisMetrics,
+}
+
+/// Serves the Redis protocol on the connections of a listener. Cheap to clone.
+#[derive(Clone)]
+pub struct RedisServer(Arc<ServerState>);
+
+struct ServerState {
+    node: NodeHandle,
+    options: RedisOptions,
+    command_memory: Arc<Budget>,
+    reply_memory: Arc<Budget>,
+    cursors: ScanCursors,
+    scans: Semaphore,
+    /// The number of connections since the start.
+    connections: AtomicU64,
+    started: Instant,
+}
+
+impl RedisServer {
+    pub fn new(node: NodeHandle, options: RedisOptions) -> Self {
+        Self(Arc::new(ServerState {
+            node,
+            command_memory: Budget::new(options.limits.bodies_bytes),
+            reply_memory: Budget::new(options.limits.answers_bytes),
+            options,
+            cursors: ScanCursors::new(),
+            scans: Semaphore::new(MAX_SCANS),
+            connections: AtomicU64::new(0),
+            started: Instant::now(),
+        }))
+    }
+}
+
+impl WireProtocol for RedisServer {
+    fn refusal(why: ConnectionRefusal) -> String {
+        match why {
+            // Libraries recognize this text.
+            ConnectionRefusal::TooMany => "-ERR max number of clients reached\r\n".to_owned(),
+            ConnectionRefusal::TlsNeeded => {
+                "-ERR this port speaks TLS: use rediss:// or redis-cli --tls\r\n".to_owned()
+            }
+        }
+    }
+
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        closing: impl Future<Output = ()> + Send,
+    ) {
+        // An error means that the client is gone or too slow. A log line for each would flood the log.
+        let _ = RedisConnection::new(&self.0, stream).serve(closing).await;
+    }
+}

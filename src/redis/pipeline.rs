@@ -1,0 +1,133 @@
+//! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
+
+use super::commands::{self, CommandSpec};
+use super::error::{CommandError, error, within};
+use super::framing::{Parser, RawCommand};
+use super::memory::ALLOWANCE_BYTES;
+use super::socket::ByteQueue;
+
+/// The limits of the steps that are parsed ahead.
+const MAX_STEPS: usize = 512;
+const MAX_STEP_BYTES: usize = 256 << 10;
+
+/// A known command with a valid number of arguments.
+pub(super) struct Invocation {
+    pub(super) spec: &'static CommandSpec,
+    pub(super) raw: RawCommand,
+}
+
+pub(super) enum Step {
+    Run(Invocation),
+    Queued,
+    /// `EXEC` with its commands, or without if one of them could not be queued.
+    Exec(Option<Vec<Invocation>>),
+    Fail(CommandError),
+}
+
+impl Step {
+    pub(super) fn commands(&self) -> &[Invocation] {
+        match self {
+            Self::Run(command) => std::slice::from_ref(command),
+            Self::Exec(Some(commands)) => commands,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Fail(error) => size_of::<Self>() + error.message.len(),
+            _ => self.commands().iter().map(|command| command.raw.memory_bytes()).sum::<usize>().max(size_of::<Self>()),
+        }
+    }
+}
+
+struct OpenTransaction {
+    /// `None` after a command could not be queued.
+    commands: Option<Vec<Invocation>>,
+    bytes: usize,
+}
+
+pub(super) struct Pipeline {
+    parser: Parser,
+    transaction: Option<OpenTransaction>,
+    request_bytes: usize,
+    /// Whether the connection ends after the steps that were returned.
+    pub(super) has_ended: bool,
+}
+
+impl Pipeline {
+    pub(super) fn new(request_bytes: usize) -> Self {
+        Self { parser: Parser::default(), transaction: None, request_bytes, has_ended: false }
+    }
+
+    /// Returns the memory of the commands that are not steps yet.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.parser.memory_bytes() + self.transaction.as_ref().map_or(0, |open| open.bytes)
+    }
+
+    /// Returns the next steps of the input. A client that is not authenticated gets one short command at a time.
+    pub(super) fn steps(&mut self, input: &mut ByteQueue, is_authenticated: bool, has_room: bool) -> Vec<Step> {
+        let (max_steps, command_bytes) =
+            if is_authenticated { (MAX_STEPS, self.request_bytes) } else { (1, ALLOWANCE_BYTES) };
+        let max_bytes = if has_room { MAX_STEP_BYTES } else { ALLOWANCE_BYTES / 2 };
+        let (mut steps, mut bytes) = (Vec::new(), 0);
+        while !input.is_empty() && !self.has_ended && steps.len() < max_steps && bytes < max_bytes {
+            let mut rest = input.front();
+            let parsed = self.parser.parse(&mut rest, command_bytes);
+            input.advance(input.front().len() - rest.len());
+            let step = match parsed {
+                Ok(None) => continue,
+                Ok(Some(raw)) => self.step(raw, is_authenticated),
+                Err(error) => self.end(error),
+            };
+            bytes += step.memory_bytes();
+            steps.push(step);
+        }
+        steps
+    }
+
+    /// Drops what is unfinished, and returns the connection's last step.
+    pub(super) fn end(&mut self, error: CommandError) -> Step {
+        *self = Self { has_ended: true, ..Self::new(self.request_bytes) };
+        Step::Fail(error)
+    }
+
+    fn step(&mut self, raw: RawCommand, is_authenticated: bool) -> Step {
+        let spec = match commands::look_up(raw.words()) {
+            Ok(spec) => spec,
+            // Any web page can make a browser send a request to this port, with commands in its body.
+            Err(_) if is_http(&raw) => return self.end(error("this port speaks the Redis protocol, not HTTP")),
+            Err(error) => return self.fail(error),
+        };
+        match (spec.name, &mut self.transaction) {
+            ("quit", _) => self.has_ended = true,
+            _ if !is_authenticated => {}
+            ("multi", None) => self.transaction = Some(OpenTransaction { commands: Some(Vec::new()), bytes: 0 }),
+            ("discard", None) => return Step::Fail(error("DISCARD without MULTI")),
+            (_, None) => {}
+            ("multi", Some(_)) => return Step::Fail(error("MULTI calls can not be nested")),
+            ("watch", Some(_)) => return Step::Fail(error("WATCH inside MULTI is not allowed")),
+            ("discard" | "reset", Some(_)) => self.transaction = None,
+            ("exec", Some(_)) => return Step::Exec(self.transaction.take().and_then(|open| open.commands)),
+            (_, Some(OpenTransaction { commands: None, .. })) => return Step::Queued,
+            (_, Some(OpenTransaction { commands: Some(commands), bytes })) => {
+                *bytes += raw.memory_bytes();
+                commands.push(Invocation { spec, raw });
+                let fits = within(*bytes, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
+                return fits.map_or_else(|error| self.fail(error), |()| Step::Queued);
+            }
+        }
+        Step::Run(Invocation { spec, raw })
+    }
+
+    fn fail(&mut self, error: CommandError) -> Step {
+        if let Some(open) = &mut self.transaction {
+            *open = OpenTransaction { commands: None, bytes: 0 };
+        }
+        Step::Fail(error)
+    }
+}
+
+fn is_http(raw: &RawCommand) -> bool {
+    raw.words().next().is_some_and(|name| name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
+}

@@ -1,0 +1,167 @@
+//! Replies, and their encoding in RESP2 and RESP3.
+
+use std::sync::Arc;
+
+use super::error::{CommandError, Result, refusal};
+use crate::replica::Value;
+
+pub(super) const OK: Reply = Reply::Status("OK");
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Resp {
+    #[default]
+    Two = 2,
+    Three = 3,
+}
+
+#[derive(Debug)]
+pub(super) enum Reply {
+    Status(&'static str),
+    Integer(i64),
+    Bulk(Arc<[u8]>),
+    /// Text for people.
+    Verbatim(String),
+    Null,
+    NullArray,
+    Array(Vec<Reply>),
+    Set(Vec<Reply>),
+    Map(Vec<(Reply, Reply)>),
+}
+
+impl Reply {
+    pub(super) fn array(items: impl IntoIterator<Item: Into<Self>>) -> Self {
+        Self::Array(items.into_iter().map(Into::into).collect())
+    }
+
+    pub(super) fn map(pairs: impl IntoIterator<Item = (impl Into<Self>, impl Into<Self>)>) -> Self {
+        Self::Map(pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+    }
+}
+
+impl From<i64> for Reply {
+    fn from(number: i64) -> Self {
+        Self::Integer(number)
+    }
+}
+
+impl From<usize> for Reply {
+    fn from(count: usize) -> Self {
+        Self::Integer(count as i64)
+    }
+}
+
+impl From<bool> for Reply {
+    fn from(yes: bool) -> Self {
+        Self::Integer(yes.into())
+    }
+}
+
+impl From<&[u8]> for Reply {
+    fn from(bytes: &[u8]) -> Self {
+        Self::Bulk(bytes.into())
+    }
+}
+
+impl From<&Arc<[u8]>> for Reply {
+    fn from(bytes: &Arc<[u8]>) -> Self {
+        Self::Bulk(bytes.clone())
+    }
+}
+
+impl From<&str> for Reply {
+    fn from(text: &str) -> Self {
+        text.as_bytes().into()
+    }
+}
+
+impl From<Value> for Reply {
+    fn from(value: Value) -> Self {
+        match value {
+            Value::Text(text) => Self::Bulk(text.into()),
+            Value::Binary(bytes) => Self::Bulk(bytes),
+            other => other.bytes()[..].into(),
+        }
+    }
+}
+
+impl<T: Into<Reply>> From<Option<T>> for Reply {
+    fn from(reply: Option<T>) -> Self {
+        reply.map_or(Self::Null, Into::into)
+    }
+}
+
+/// Refuses to add to a reply that has more than `limit` bytes already.
+pub(super) fn check_size(bytes: usize, limit: usize) -> Result<()> {
+    if bytes <= limit {
+        return Ok(());
+    }
+    Err(refusal("ERR", format!("the reply is over the limit of {limit} bytes: ask for less at once, or use SCAN")))
+}
+
+/// The encoded replies of a batch.
+pub(super) struct ReplyBuffer {
+    pub(super) bytes: Vec<u8>,
+    /// The codes of the errors among them.
+    pub(super) errors: Vec<&'static str>,
+    limit: usize,
+}
+
+impl ReplyBuffer {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { bytes: Vec::with_capacity(256), errors: Vec::new(), limit }
+    }
+
+    pub(super) fn push(&mut self, reply: &Reply, resp: Resp) -> Result<()> {
+        check_size(self.bytes.len(), self.limit)?;
+        match (reply, resp) {
+            (Reply::Status(text), _) => self.line(b'+', text.as_bytes()),
+            (Reply::Integer(number), _) => self.number(b':', *number),
+            (Reply::Bulk(bytes), _) => self.string(b'$', bytes),
+            (Reply::Verbatim(text), Resp::Two) => self.string(b'$', text.as_bytes()),
+            (Reply::Verbatim(text), Resp::Three) => self.string(b'=', format!("txt:{text}").as_bytes()),
+            (Reply::Null | Reply::NullArray, Resp::Three) => self.line(b'_', b""),
+            (Reply::Null, Resp::Two) => self.number(b'$', -1),
+            (Reply::NullArray, Resp::Two) => self.number(b'*', -1),
+            (Reply::Array(items) | Reply::Set(items), _) => {
+                let is_set = matches!((reply, resp), (Reply::Set(_), Resp::Three));
+                self.number(if is_set { b'~' } else { b'*' }, items.len());
+                items.iter().try_for_each(|item| self.push(item, resp))?;
+            }
+            (Reply::Map(pairs), _) => {
+                match resp {
+                    Resp::Two => self.begin_array(2 * pairs.len()),
+                    Resp::Three => self.number(b'%', pairs.len()),
+                }
+                pairs.iter().flat_map(|(name, value)| [name, value]).try_for_each(|item| self.push(item, resp))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn push_error(&mut self, CommandError { code, message, .. }: &CommandError) {
+        // A message may quote the client, and a line break would end it.
+        self.line(b'-', format!("{code} {message}").replace(char::is_control, " ").as_bytes());
+        self.errors.push(code);
+    }
+
+    pub(super) fn begin_array(&mut self, items: usize) {
+        self.number(b'*', items);
+    }
+
+    fn string(&mut self, kind: u8, bytes: &[u8]) {
+        self.number(kind, bytes.len());
+        self.bytes.reserve(bytes.len() + 2);
+        self.bytes.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(b"\r\n");
+    }
+
+    fn number(&mut self, kind: u8, number: impl itoa::Integer) {
+        self.line(kind, itoa::Buffer::new().format(number).as_bytes());
+    }
+
+    fn line(&mut self, kind: u8, text: &[u8]) {
+        self.bytes.push(kind);
+        self.bytes.extend_from_slice(text);
+        self.bytes.extend_from_slice(b"\r\n");
+    }
+}

@@ -1,0 +1,139 @@
+//! The bytes of a connection, in both directions.
+//!
+//! Many libraries send a whole pipeline before they read a reply. So the socket goes on reading while replies wait, as long
+//! as the budget has room. An idle connection holds no buffer.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::ServerState;
+use super::memory::{ALLOWANCE_BYTES, Lease};
+
+const READ_BYTES: usize = 64 << 10;
+/// Shorter chunks are joined, which saves system calls and bounds their number.
+const MIN_CHUNK_BYTES: usize = 4 << 10;
+
+thread_local! {
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
+}
+
+pub(super) struct Socket<S> {
+    stream: S,
+    pub(super) input: ByteQueue,
+    pub(super) output: ByteQueue,
+    /// Whether the stream, with its TLS layer, has passed on all that was written.
+    is_flushed: bool,
+    /// Whether the client will send nothing more.
+    pub(super) has_ended: bool,
+    /// Whether the client may use more memory than its allowance.
+    pub(super) is_trusted: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+    pub(super) fn new(server: &ServerState, stream: S) -> Self {
+        let (input, output) =
+            (ByteQueue::new(server.command_memory.lease()), ByteQueue::new(server.reply_memory.lease()));
+        Self { stream, input, output, is_flushed: true, has_ended: false, is_trusted: false }
+    }
+
+    pub(super) fn has_room_for_replies(&self) -> bool {
+        self.output.lease.is_within_allowance() || (self.is_trusted && self.output.lease.has_room_for_pipelines())
+    }
+
+    /// Writes and reads until a condition holds. Can be cancelled without loss.
+    pub(super) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
+        poll_fn(|context| {
+            let _ = self.poll_write(context)?;
+            while !condition(self) {
+                ready!(self.poll_read(context))?;
+            }
+            Poll::Ready(Ok(()))
+        })
+        .await
+    }
+
+    pub(super) async fn flush(&mut self) -> io::Result<()> {
+        self.until(|socket| socket.is_flushed).await
+    }
+
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.output.is_empty() {
+            self.is_flushed = false;
+            match ready!(Pin::new(&mut self.stream).poll_write(context, self.output.front()))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.output.advance(written),
+            }
+        }
+        if !self.is_flushed {
+            ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+            self.is_flushed = true;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let has_room = self.is_trusted && self.input.lease.has_room_for_pipelines();
+        if self.has_ended || !(has_room || self.input.is_empty()) {
+            return Poll::Pending;
+        }
+        READ_BUFFER.with_borrow_mut(|buffer| {
+            let mut read = ReadBuf::new(&mut buffer[..if has_room { READ_BYTES } else { ALLOWANCE_BYTES }]);
+            ready!(Pin::new(&mut self.stream).poll_read(context, &mut read))?;
+            self.has_ended = read.filled().is_empty();
+            self.input.push(read.filled().to_vec());
+            Poll::Ready(Ok(()))
+        })
+    }
+}
+
+pub(super) struct ByteQueue {
+    /// None is empty.
+    chunks: VecDeque<Vec<u8>>,
+    /// How much of the first chunk was taken.
+    offset: usize,
+    bytes: usize,
+    lease: Lease,
+}
+
+impl ByteQueue {
+    fn new(lease: Lease) -> Self {
+        Self { chunks: VecDeque::new(), offset: 0, bytes: 0, lease }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.chunks.is_empty()
+    }
+
+    pub(super) fn push(&mut self, chunk: Vec<u8>) {
+        self.bytes += chunk.len();
+        self.lease.resize(self.bytes);
+        match self.chunks.back_mut() {
+            _ if chunk.is_empty() => {}
+            Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
+            _ => self.chunks.push_back(chunk),
+        }
+    }
+
+    /// Returns some of the next bytes; none only if the queue is empty.
+    pub(super) fn front(&self) -> &[u8] {
+        self.chunks.front().map_or(&[], |chunk| &chunk[self.offset..])
+    }
+
+    /// Removes bytes that [`front`](Self::front) returned.
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.offset += bytes;
+        if self.chunks.pop_front_if(|chunk| chunk.len() == self.offset).is_some() {
+            self.bytes -= std::mem::take(&mut self.offset);
+            self.lease.resize(self.bytes);
+            if self.chunks.is_empty() {
+                self.chunks.shrink_to(4);
+            }
+        }
+    }
+}

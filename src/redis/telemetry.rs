@@ -1,0 +1,139 @@
+//! The metrics and spans of the Redis protocol (docs/observability.md). Neither shows keys or values, and clients can't
+//! choose labels.
+
+use std::sync::OnceLock;
+use std::time::Instant;
+
+use opentelemetry::trace::TraceContextExt;
+use prometheus::{
+    Histogram, HistogramVec, IntCounter, IntCounterVec, Registry, register_histogram_vec_with_registry,
+    register_int_counter_vec_with_registry,
+};
+use tracing::field::{Empty, display};
+use tracing::{Span, info_span};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+use super::RedisOptions;
+use super::batch::BatchOutcome;
+use super::commands::{Access, COMMANDS, CommandSpec};
+use super::error::Result;
+use super::pipeline::Step;
+use crate::replica::TraceContext;
+use crate::requests::{RequestMetrics, SECONDS, is_sampled, trace_context};
+
+#[derive(Debug)]
+pub struct RedisMetrics {
+    pub(super) shared: RequestMetrics,
+    commands: IntCounterVec,
+    errors: IntCounterVec,
+    durations: HistogramVec,
+    /// The series that are in use, by the index of their label. A command finds its own here without a lock.
+    commands_found: Vec<OnceLock<IntCounter>>,
+    durations_found: Vec<OnceLock<Histogram>>,
+}
+
+impl RedisMetrics {
+    pub fn register(registry: &Registry, shared: RequestMetrics) -> Self {
+        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
+        let counter = |name, help, label| register_int_counter_vec_with_registry!(name, help, &[label], registry);
+        let durations = register_histogram_vec_with_registry!(
+            "causeway_redis_request_duration_seconds",
+            "How long a command of the Redis protocol took, or several that ran together.",
+            &["command"],
+            SECONDS.to_vec(),
+            registry
+        );
+        Self {
+            shared,
+            commands: counter("causeway_redis_commands_total", "Commands of the Redis protocol.", "command")
+                .expect(UNIQUE),
+            errors: counter("causeway_redis_errors_total", "Error replies, by their first word.", "code")
+                .expect(UNIQUE),
+            durations: durations.expect(UNIQUE),
+            commands_found: vec![OnceLock::new(); COMMANDS.len()],
+            durations_found: vec![OnceLock::new(); COMMANDS.len() + 1],
+        }
+    }
+
+    pub(super) fn answered(&self, steps: &[Step], errors: &[&'static str]) {
+        for step in steps {
+            let exec = matches!(step, Step::Exec(_)).then(CommandSpec::exec);
+            for spec in step.commands().iter().map(|command| command.spec).chain(exec) {
+                self.commands_found[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
+            }
+        }
+        for code in errors {
+            self.errors.with_label_values(&[code]).inc();
+            match *code {
+                "NOAUTH" | "WRONGPASS" => self.shared.access_denied.with_label_values(&["not-authenticated"]).inc(),
+                "NOPERM" => self.shared.access_denied.with_label_values(&["not-allowed"]).inc(),
+                _ => {}
+            }
+        }
+    }
+}
+
+pub(super) struct BatchTelemetry<'a> {
+    metrics: &'a RedisMetrics,
+    /// `None` if the batch does not use keys. Pools and monitors send such commands all the time.
+    duration: Option<&'a Histogram>,
+    span: Option<Span>,
+    began: Instant,
+}
+
+impl<'a> BatchTelemetry<'a> {
+    pub(super) fn begin(
+        RedisOptions { metrics, sampler, .. }: &'a RedisOptions,
+        steps: &[Step],
+        database: usize,
+    ) -> Self {
+        let began = Instant::now();
+        let mut with_keys = steps.iter().filter_map(|step| match step {
+            Step::Run(command) if !matches!(command.spec.access, Access::Open | Access::Token) => Some(command.spec),
+            Step::Exec(_) => Some(CommandSpec::exec()),
+            _ => None,
+        });
+        let (index, name) = match (with_keys.next(), with_keys.next()) {
+            (None, _) => return Self { metrics, duration: None, span: None, began },
+            (Some(only), None) => (only.index(), only.name),
+            _ => (COMMANDS.len(), "pipeline"),
+        };
+        let duration = metrics.durations_found[index].get_or_init(|| metrics.durations.with_label_values(&[name]));
+        let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| {
+            let (name, commands) = (name.to_ascii_uppercase(), steps.iter().flat_map(Step::commands).count());
+            info_span!(
+                "request",
+                otel.name = name,
+                otel.kind = "server",
+                otel.status_code = Empty,
+                db.system.name = "redis",
+                db.operation.name = name,
+                db.operation.batch.size = (commands > 1).then_some(commands as i64),
+                db.namespace = %database,
+                error.type = Empty,
+                causeway.dot = Empty,
+            )
+        });
+        Self { metrics, duration: Some(duration), span, began }
+    }
+
+    pub(super) fn trace(&self) -> Option<TraceContext> {
+        let context = self.span.as_ref()?.context();
+        Some(context.span().span_context()).filter(|span| span.is_valid()).map(trace_context)
+    }
+
+    pub(super) fn end(self, outcome: &Result<BatchOutcome>) {
+        let Some(duration) = self.duration else { return };
+        let (seconds, dot) =
+            (self.began.elapsed().as_secs_f64(), outcome.as_ref().ok().and_then(|outcome| outcome.dot));
+        duration.observe(seconds);
+        if dot.is_some() {
+            self.metrics.shared.writes.observe(seconds);
+        }
+        let Some(span) = self.span else { return };
+        span.record("causeway.dot", dot.map(display));
+        if let Err(error) = outcome {
+            span.record("error.type", error.code).record("otel.status_code", "ERROR");
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The ports of a node: binds them, and gives each its protocol and its limits. A part of the program, like `main`.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway::config::{Config, PeerListen};
+use causeway::console;
+use causeway::http::{self, HttpOptions};
+use causeway::listen::{self, ListenOptions, ListenerEnd, LocalFilter, Workers};
+use causeway::node::NodeHandle;
+use causeway::observability::metrics::watches::{self, LimitWatch};
+use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway::replication::{self, EndpointOptions};
+use causeway::requests::RequestMetrics;
+use causeway::security::tls::ActiveTls;
+use prometheus::Registry;
+use rustix::net::sockopt;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tracing::warn;
+
+use super::{REQUESTS_GRACE, REVISION, StartError};
+
+pub(super) struct Listeners {
+    clients: TcpListener,
+    redis: Option<TcpListener>,
+    /// Only if peers have an address of their own.
+    peers: Option<(TcpListener, Option<LocalFilter>)>,
+}
+
+pub(super) async fn bind(config: &Config) -> Result<Listeners, StartError> {
+    let clients = bind_to(config.listen).await?;
+    let peers = match &config.peer_listen {
+        PeerListen::WithClients => None,
+        PeerListen::Address { address, subnet } => Some((bind_to(*address).await?, subnet.map(LocalFilter::Subnet))),
+        PeerListen::Name { host, port } => {
+            // Listens on all addresses of IPv6 and IPv4, or of IPv4 alone if there is no IPv6.
+            let listener = match bind_to((Ipv6Addr::UNSPECIFIED, *port).into()).await {
+                Ok(listener) => listener,
+                Err(_) => bind_to((Ipv4Addr::UNSPECIFIED, *port).into()).await?,
+            };
+            Some((listener, Some(LocalFilter::name(host))))
+        }
+    };
+    let redis = match config.redis_listen {
+        Some(address) => Some(bind_with_keepalive(address).await?),
+        None => None,
+    };
+    Ok(Listeners { clients, redis, peers })
+}
+
+async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
+    TcpListener::bind(address).await.map_err(|source| StartError::Listen { address, source })
+}
+
+/// Connections of the Redis protocol may be idle for ever, so the kernel must find those whose client has vanished.
+async fn bind_with_keepalive(address: SocketAddr) -> Result<TcpListener, StartError> {
+    const IDLE: Duration = Duration::from_secs(300);
+    let listener = bind_to(address).await?;
+    // Accepted connections inherit both options.
+    sockopt::set_socket_keepalive(&listener, true)
+        .and_then(|()| sockopt::set_tcp_keepidle(&listener, IDLE))
+        .map_err(|error| StartError::Listen { address, source: error.into() })?;
+    Ok(listener)
+}
+
+pub(super) type ListenerTask = JoinHandle<ListenerEnd>;
+
+/// The running parts of a node that its listeners use.
+pub(super) struct ServerParts<'a> {
+    pub(super) node: &'a NodeHandle,
+    pub(super) registry: &'a Registry,
+    pub(super) api: HttpOptions,
+    pub(super) endpoint: EndpointOptions,
+    pub(super) tls: ActiveTls,
+    pub(super) stop: &'a watch::Sender<bool>,
+    pub(super) workers: &'a Arc<Workers>,
+}
+
+pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -> Vec<ListenerTask> {
+    let ServerParts { node, registry, api, endpoint, tls, stop, workers } = parts;
+    let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
+    let redis = listeners.redis.map(|listener| (listener, redis_options(config, &api, registry)));
+    let mut clients = http::router(node.clone(), api).merge(console::router());
+    let peers = replication::router(node.clone(), endpoint);
+    let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
+        + redis.as_ref().map_or(0, |_| config.redis_max_connections);
+    let http_connections = max_connections(config.max_connections, all_wanted);
+    let mut options = |whose: &'static str, tls, max_connections| {
+        let metrics = listen::ListenerMetrics::register(registry, whose);
+        limits.push(connection_limit(whose, metrics.clone()));
+        let (idle_timeout, stop_grace) = (Duration::from_millis(config.keep_alive_ms), REQUESTS_GRACE);
+        let workers = Some(workers.clone());
+        ListenOptions { idle_timeout, stop_grace, workers, tls, metrics, max_connections, ..ListenOptions::default() }
+    };
+    let shutdown = || {
+        let mut stopping = stop.subscribe();
+        // An error means that the sender was dropped. That is a stop, too.
+        async move { drop(stopping.wait_for(|stop| *stop).await) }
+    };
+    let mut servers = Vec::new();
+    match listeners.peers {
+        None => clients = clients.merge(peers),
+        Some((listener, only_local)) => {
+            let options = ListenOptions { only_local, ..options("peers", tls.peers(), http_connections) };
+            servers.push(tokio::spawn(listen::serve(listener, peers, options, shutdown())));
+        }
+    }
+    if let Some((listener, redis)) = redis {
+        let options = options("redis", tls.clients(), max_connections(config.redis_max_connections, all_wanted));
+        let server = RedisServer::new(node.clone(), redis);
+        servers.push(tokio::spawn(listen::serve_protocol(listener, server, options, shutdown())));
+    }
+    let options = options("clients", tls.clients(), http_connections);
+    servers.push(tokio::spawn(listen::serve(listeners.clients, clients, options, shutdown())));
+    // This task ends with the runtime.
+    tokio::spawn(watches::watch(limits, node.clone()));
+    servers
+}
+
+/// Open files reserved for the data, for connections to peers, and for connections that are being refused.
+const OTHER_FILES: u64 = 512;
+
+/// Returns how many connections a listener may have: the configured number, or its share if this process may not open
+/// enough files for all listeners.
+fn max_connections(wanted: usize, all_wanted: usize) -> usize {
+    let files = listen::raise_open_files();
+    let possible =
+        usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX).min(all_wanted) * wanted / all_wanted;
+    if possible < wanted {
+        warn!("this process may open {files} files: {possible} connections may be open at once, not {wanted}");
+    }
+    // Allow a few connections even if the limit leaves no room: a node that may run out of files is better than one
+    // that refuses everybody.
+    wanted.min(possible.max(16))
+}
+
+fn request_limits(node: NodeHandle, requests: RequestMetrics) -> Vec<LimitWatch> {
+    vec![
+        LimitWatch {
+            what: "bytes of answers are not taken, or requests for many keys are under way",
+            refused: Box::new(move || requests.refused_answers.get()),
+        },
+        LimitWatch {
+            what: "requests wait for the disk",
+            refused: Box::new(move || node.inspector().status().refused_requests),
+        },
+        LimitWatch {
+            what: "bytes of requests are in memory",
+            refused: Box::new(move || requests.refused_bodies.get()),
+        },
+    ]
+}
+
+fn connection_limit(whose: &'static str, connections: listen::ListenerMetrics) -> LimitWatch {
+    let what = match whose {
+        "peers" => "connections of peers are open",
+        "redis" => "connections of the Redis protocol are open",
+        _ => "connections are open",
+    };
+    LimitWatch { what, refused: Box::new(move || connections.refused_connections()) }
+}
+
+pub(super) fn http_options(config: &Config) -> HttpOptions {
+    let mut limits = http::HttpLimits {
+        key_bytes: config.limits.key_bytes,
+        value_bytes: config.limits.value_bytes,
+        request_bytes: config.limits.request_bytes,
+        entries: config.limits.entries,
+        bodies_bytes: config.max_bodies_bytes,
+        answers_bytes: config.max_answers_bytes,
+        ..http::HttpLimits::default()
+    };
+    limits.bodies_bytes = limits.bodies_bytes.max(limits.largest_request_bytes());
+    let hosts = http::AllowedHosts::new(config.hosts.iter().map(String::as_str));
+    let traces_url = config.traces_url.clone();
+    let resolve = if config.shows_newest { http::Resolve::Newest } else { http::Resolve::Arrival };
+    HttpOptions { limits, hosts, resolve, traces_url, revision: REVISION, ..HttpOptions::default() }
+}
+
+fn redis_options(config: &Config, api: &HttpOptions, registry: &Registry) -> RedisOptions {
+    let http::HttpLimits {
+        key_bytes,
+        value_bytes,
+        request_bytes,
+        entries,
+        answer_bytes,
+        bodies_bytes,
+        answers_bytes,
+        ..
+    } = api.limits;
+    RedisOptions {
+        limits: RedisLimits {
+            key_bytes,
+            value_bytes,
+            request_bytes,
+            entries,
+            answer_bytes,
+            bodies_bytes,
+            answers_bytes,
+        },
+        port: config.redis_listen.map_or(0, |address| address.port()),
+        clients: api.clients.clone(),
+        sampler: api.sampler.clone(),
+        metrics: RedisMetrics::register(registry, api.metrics.shared().clone()),
+    }
+}
