@@ -176,11 +176,13 @@ class Node:
     def __init__(self, directory: Path, node: int, port: int, peers: dict[int, int], settings: dict[str, str]) -> None:
         self.port = port
         self.url = f"http://127.0.0.1:{port}"
+        (self.redis_port,) = free_ports(1)
         self.data = directory / str(node)
         self._log = directory / f"{node}.log"
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("CAUSEWAY_")} | {
             "CAUSEWAY_NODE_ID": str(node),
             "CAUSEWAY_LISTEN": f"127.0.0.1:{port}",
+            "CAUSEWAY_REDIS_LISTEN": f"127.0.0.1:{self.redis_port}",
             "CAUSEWAY_PEERS": ",".join(f"{peer}=http://127.0.0.1:{at}" for peer, at in peers.items()),
             "CAUSEWAY_DATA_DIR": str(self.data),
             # Tests need little room.

@@ -28,6 +28,9 @@ pub struct BinarySibling {
     /// Whether the value is the sum of a counter, in decimal.
     #[serde(default)]
     pub counter: bool,
+    /// Whether the value is a hash of the Redis protocol, in MessagePack.
+    #[serde(default)]
+    pub map: bool,
 }
 
 /// Like [`Siblings`](crate::Siblings), but it includes the values that are not text.

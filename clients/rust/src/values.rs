@@ -345,6 +345,10 @@ pub struct Entry {
     /// Whether the value is the sum of a counter, in decimal.
     #[serde(default)]
     pub counter: bool,
+    /// Whether the write changed a hash of the Redis protocol. The bytes are the writer's hash, in MessagePack: read
+    /// the key to get the merge with concurrent writes.
+    #[serde(default)]
+    pub map: bool,
     /// The dots of the siblings that the write removed.
     pub replaces: Vec<String>,
 }

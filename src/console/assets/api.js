@@ -113,7 +113,7 @@ function textOf(base64) {
 
 /** Gives each sibling of a key its `value`: the text, or null if its bytes are not text. */
 function decoded(found) {
-  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: textOf(sibling.base64) })) };
+  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: sibling.map ? null : textOf(sibling.base64) })) };
 }
 
 export async function conflicts(parameters) {

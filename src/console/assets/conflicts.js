@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
-import { content, countdown, counterNotice, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 20;
@@ -120,7 +120,7 @@ export class Conflicts {
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index, card.siblings)),
-      counterNotice(card.siblings, "Settling"),
+      kindNotices(card.siblings, "Settling"),
       card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,
       card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile, or a value has expired. ",

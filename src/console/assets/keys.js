@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
-import { content, countdown, counterNotice, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 100;
@@ -227,7 +227,7 @@ function consequences({ siblings, left_out }) {
   return [
     left_out ? notice(`${count(left_out, "more value")} did not fit on this page. Saving replaces all values.`) : null,
     siblings.some(({ value }) => value === null) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
-    counterNotice(siblings, "Saving"),
+    kindNotices(siblings, "Saving"),
     expiry ? notice("Saving keeps the expiry: ", countdown(expiry), ".")
       : siblings.some(({ expires_at }) => expires_at) ? notice("One of the values never expires, so the saved value won't either.") : null,
   ];

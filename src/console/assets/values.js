@@ -1,4 +1,4 @@
-// Shows values of every kind (text, other bytes, counters) and their expiries.
+// Shows values of every kind (text, other bytes, counters, maps) and their expiries.
 
 import * as clock from "./clock.js";
 import { h, text, writeLink } from "./dom.js";
@@ -8,11 +8,11 @@ import { count, duration, nodeName, when } from "./words.js";
 const PREVIEW_BYTES = 16;
 
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */
-export function content({ value, base64, counter }) {
+export function content({ value, base64, counter, map }) {
   if (value !== null) return [text(value), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
   const bytes = atob(base64);
   const hex = [...bytes.slice(0, PREVIEW_BYTES)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
-  return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, not text: `),
+  return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, ${map ? "a map (Redis hash) in MessagePack" : "not text"}: `),
     h("code", {}, hex.join(" "), bytes.length > PREVIEW_BYTES ? " …" : null)];
 }
 
@@ -53,9 +53,9 @@ export function ttlUntil(iso) {
   return ms / 1000;
 }
 
-/** Returns a text that changes whenever the values change. A counter's sum can change under the same dot. */
+/** Returns a text that changes whenever the values change. A counter's sum and a merged map can change under the same dot. */
 export function version(siblings) {
-  return siblings.map(({ dot, counter, value }) => (counter ? `${dot}=${value}` : dot)).join(" ");
+  return siblings.map(({ dot, counter, map, base64 }) => (counter || map ? `${dot}=${base64}` : dot)).join(" ");
 }
 
 /** Returns `shown` with the expiries of `current`: a touch renews a value while the user edits its key. */
@@ -63,8 +63,12 @@ export function withExpiries(shown, current) {
   return shown.map((sibling) => ({ ...sibling, expires_at: (current.find(({ dot }) => dot === sibling.dot) ?? sibling).expires_at }));
 }
 
-/** Warns that a write turns a counter into a plain value. */
-export function counterNotice(siblings, action) {
-  if (!siblings.some((sibling) => sibling.counter)) return null;
-  return h("p", { class: "notice" }, `${action} replaces the counter. Even its sum becomes plain text, and adds are refused until the key is deleted.`);
+/** Warns that a write turns a counter or a map into a plain value. */
+export function kindNotices(siblings, action) {
+  const consequences = {
+    counter: "Even its sum becomes plain text, and adds are refused until the key is deleted.",
+    map: "Even its own bytes become a plain value, and hash commands are refused until the key is deleted.",
+  };
+  return Object.entries(consequences).filter(([kind]) => siblings.some((sibling) => sibling[kind]))
+    .map(([kind, consequence]) => h("p", { class: "notice" }, `${action} replaces the ${kind}. ${consequence}`));
 }

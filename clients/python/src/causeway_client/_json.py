@@ -45,6 +45,7 @@ def entry(members: Mapping[str, Any]) -> Entry:
         binary=_binary(members),
         expires_at=expiry(members.get("expires_at")),
         counter=members.get("counter", False),
+        map=members.get("map", False),
     )
 
 
@@ -63,6 +64,7 @@ def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
         arrival=members["arrival"],
         expires_at=expiry(members.get("expires_at")),
         counter=members.get("counter", False),
+        map=members.get("map", False),
     )
 
 

@@ -25,6 +25,7 @@ class Sibling(Generic[Value]):
     `dot` is the name of the write that made it, `node` where that was accepted, and `written_at` when, by that
     node's clock. `arrival` is the place in the order in which values reached the node that was asked.
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
+    A `map` is a hash of the Redis protocol, in MessagePack; only a read of bytes returns it.
     """
 
     value: Value
@@ -34,6 +35,7 @@ class Sibling(Generic[Value]):
     arrival: int
     expires_at: datetime | None = None
     counter: bool = False
+    map: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +142,7 @@ class Entry:
     `value` is `None` if the write `deleted` the key, or if the value is not text: then it is in `binary`. `replaces`
     are the dots of the siblings whose place it takes. The value of a `counter` is the node's sum after the write.
     `expires_at` is the expiry that the value was written with; a touch changes it without an event.
+    A `map` is the hash as its writer stored it: read the key to get the merge with concurrent writes.
     """
 
     key: str
@@ -148,6 +151,7 @@ class Entry:
     binary: bytes | None = None
     expires_at: datetime | None = None
     counter: bool = False
+    map: bool = False
 
     @property
     def data(self) -> bytes | None:

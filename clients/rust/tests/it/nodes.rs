@@ -64,6 +64,7 @@ pub(crate) fn free_port() -> u16 {
 /// A node that can restart with its data. Dropping it kills the process.
 pub(crate) struct Node {
     pub(crate) port: u16,
+    pub(crate) redis_port: u16,
     pub(crate) url: String,
     log: PathBuf,
     environment: Vec<(&'static str, String)>,
@@ -74,9 +75,11 @@ impl Node {
     fn new(directory: &Path, id: usize, port: u16, peers: &[u16]) -> Self {
         let peers: Vec<_> =
             peers.iter().enumerate().map(|(peer, port)| format!("{peer}=http://127.0.0.1:{port}")).collect();
+        let redis_port = free_port();
         let environment = vec![
             ("CAUSEWAY_NODE_ID", id.to_string()),
             ("CAUSEWAY_LISTEN", format!("127.0.0.1:{port}")),
+            ("CAUSEWAY_REDIS_LISTEN", format!("127.0.0.1:{redis_port}")),
             ("CAUSEWAY_PEERS", peers.join(",")),
             ("CAUSEWAY_DATA_DIR", directory.join(id.to_string()).display().to_string()),
             ("CAUSEWAY_MIN_FREE_BYTES", "0".to_owned()),
@@ -84,7 +87,7 @@ impl Node {
             ("CAUSEWAY_MAX_ENTRIES", "1100".to_owned()),
         ];
         let log = directory.join(format!("{id}.log"));
-        Self { port, url: format!("http://127.0.0.1:{port}"), log, environment, process: None }
+        Self { port, redis_port, url: format!("http://127.0.0.1:{port}"), log, environment, process: None }
     }
 
     fn launch(&mut self) {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use causeway_client::{Acks, Client, Error, Event, Item, ProblemKind, Values, WriteOptions};
 use futures_util::{StreamExt, TryStreamExt};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 use crate::nodes::{Cluster, until};
 use crate::relay::Relay;
@@ -40,6 +42,23 @@ async fn one_write_has_every_kind_of_change() {
     session.touch("k/text", Duration::from_millis(1)).await.unwrap();
     until("the value expires", async || session.read("k/text").await.unwrap().is_empty().then_some(())).await;
     assert!(!session.touch("k/text", HOUR).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
+    const MAP: &[u8] = b"\x81\xa1f\xa1v";
+    let cluster = Cluster::connected().await;
+    let client = Client::new([cluster.url(0)]).unwrap();
+    let (mut session, mut watch) = (client.session(), client.watch_key("h"));
+    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    redis.write_all(b"HSET h f v\r\n").await.unwrap();
+    let sibling = until("the hash is written", async || session.read_bytes("h").await.unwrap().siblings.pop()).await;
+    assert_eq!((&sibling.value[..], sibling.map), (MAP, true));
+    let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("the watch shows no change") };
+    assert_eq!((change.entries[0].bytes(), change.entries[0].map), (Some(MAP), true));
+    let merged = session.update("h", |_| "text".to_owned()).await;
+    assert!(matches!(merged, Err(Error::SiblingsLeftOut { left_out: 1, .. })), "{merged:?}");
 }
 
 #[tokio::test]
