@@ -39,6 +39,8 @@ x-environment: &environment
     1=http://node1.replication:7000,\
     2=http://node2.replication:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
+  # Published as 6390 to 6392, so that a Redis on the host keeps its port.
+  CAUSEWAY_REDIS_LISTEN: 0.0.0.0:6379
   # Containers on `edge` may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .edge
   CAUSEWAY_SECRET_FILE: /run/causeway/secret
@@ -72,7 +74,7 @@ services:
   node0:
     <<: *node
     container_name: node0
-    ports: ["127.0.0.1:8000:8000"]
+    ports: ["127.0.0.1:8000:8000", "127.0.0.1:6390:6379"]
     volumes: ["node0-data:/data", "secret:/run/causeway:ro"]
     environment:
       <<: *environment
@@ -83,7 +85,7 @@ services:
   node1:
     <<: *node
     container_name: node1
-    ports: ["127.0.0.1:8001:8000"]
+    ports: ["127.0.0.1:8001:8000", "127.0.0.1:6391:6379"]
     volumes: ["node1-data:/data", "secret:/run/causeway:ro"]
     environment:
       <<: *environment
@@ -94,7 +96,7 @@ services:
   node2:
     <<: *node
     container_name: node2
-    ports: ["127.0.0.1:8002:8000"]
+    ports: ["127.0.0.1:8002:8000", "127.0.0.1:6392:6379"]
     volumes: ["node2-data:/data", "secret:/run/causeway:ro"]
     environment:
       <<: *environment

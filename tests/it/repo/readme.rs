@@ -1,4 +1,4 @@
-//! Runs the console blocks of the README and the guide in a shell, and compares their output.
+//! Runs the console blocks of the documentation in a shell, and compares their output.
 //!
 //! Lines that begin with `$ ` are commands; each section has one shell. The lines below a command are its expected
 //! output, except for line endings and a missing last one. A plain read is repeated for a while until its output is
@@ -24,6 +24,8 @@ pub(crate) fn run_section(document: &'static str, heading: &str, shell: &mut Com
     let typed = typed(section(document, heading));
     assert!(!typed.is_empty(), "no console block under '{heading}'");
     let mut shell = Shell::start(shell);
+    // The documentation shows what a terminal gets.
+    shell.run(r#"redis-cli() { command redis-cli --no-raw "$@"; }"#);
     // `exit` ends the section; the shell ends with the test.
     for Typed { command, expected } in typed.into_iter().take_while(|typed| typed.command != "exit") {
         let began = Instant::now();
@@ -32,14 +34,17 @@ pub(crate) fn run_section(document: &'static str, heading: &str, shell: &mut Com
             if printed == expected {
                 break;
             }
-            let may_take_a_while = command.starts_with("curl") && !command.contains("/set");
             assert!(
-                may_take_a_while && began.elapsed() < PATIENCE,
+                is_read(&command) && began.elapsed() < PATIENCE,
                 "'{heading}':\n$ {command}\n{printed}\n— where it says:\n{expected}"
             );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
+}
+
+fn is_read(command: &str) -> bool {
+    (command.starts_with("curl") && !command.contains("/set")) || command.contains(" HGETALL ")
 }
 
 /// The lines of all `sh` blocks below a heading of a document, without their comments.

@@ -1,4 +1,4 @@
-//! Runs the commands for containers from the README and the guide in a fresh clone.
+//! Runs the commands for containers from the README and the pages of docs/ in a fresh clone.
 //!
 //! The test runs with `CAUSEWAY_TEST_CLONE` set to a clone's directory, and `CAUSEWAY_TEST_COMPOSE_COMMAND` to the
 //! command for `docker compose` (as `tests/run dockerfile` does).
@@ -15,6 +15,7 @@ use crate::repo::readme::{GUIDE, README, lines_to_type, run_section};
 use crate::support::until;
 
 const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
+const REDIS: &str = include_str!("../../../../docs/redis.md");
 const SECURITY: &str = include_str!("../../../../docs/security.md");
 
 /// A fresh clone of the repository.
@@ -63,6 +64,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     let type_section = async |document, heading| {
         tokio::task::spawn_blocking(move || run_section(document, heading, &mut Command::new("bash"))).await.unwrap();
     };
+    type_section(README, "## Run it").await;
     type_section(README, "## Try a partition").await;
     type_section(GUIDE, "## Recipes").await;
     let walk = "## Try a partition: containers";
@@ -70,6 +72,8 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     until_healthy();
     type_section(GUIDE, walk).await;
     until_jaeger_has("/api/traces?service=node1&operation=PATCH%20%2Fset&limit=20", "\"replicate node0\"").await;
+    type_section(REDIS, "## Partitions").await;
+    lines_to_type(REDIS, "## Tools").for_each(|line| clone.types(line));
 
     stopped_and_started(&clone);
     built_anew(&clone, &image);

@@ -1,10 +1,11 @@
 //! Each write has one trace, as a collector outside the cluster sees it.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::cluster::{Cluster, NODES, PATIENCE, docker};
+use super::cluster::{Cluster, NODES, PATIENCE, docker, succeed, until_jaeger_has};
 use crate::otlp::{Collector, Span, WHOLE};
 use causeway::observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
 
@@ -16,6 +17,23 @@ async fn a_write_made_during_a_cut_is_one_trace() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_during_the_cut_does_not_end_the_trace() {
     whole_trace("1af7651916cd43dd8448eb211c80319c", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jaeger_shows_a_redis_write_made_during_a_cut() {
+    const TRACES: &str = "/api/traces?service=node0&operation=SET&limit=20";
+    let Some(cluster) = Cluster::up() else { return };
+    until_jaeger_has("/", "<title>Jaeger UI</title>").await;
+    cluster.until_equal().await;
+    cluster.disconnect(0);
+    assert_eq!(succeed(Command::new("redis-cli").args(["-p", "6390", "SET", "traced", "value"])).stdout, b"OK\n");
+    let (_, dot) = cluster.siblings(0, "traced").await.0.pop_first().unwrap();
+    until_jaeger_has(TRACES, &dot).await;
+    until_away(&cluster, 0).await;
+    cluster.connect(0);
+    for name in ["replicate node1", "replicate node2", "try failed", "apply"] {
+        until_jaeger_has(TRACES, &format!("\"{name}\"")).await;
+    }
 }
 
 async fn whole_trace(trace_id: &str, restart: bool) {
