@@ -1,0 +1,126 @@
+"""The command-line tools of Redis and Valkey, and what Causeway's own clients make of a hash."""
+
+import os
+import pty
+import re
+import select
+import shlex
+import subprocess
+import termios
+
+import pytest
+from causeway_client import Client, SiblingsLeftOut
+
+from nodes import PATIENCE_SECONDS, Cluster, Node, binary, until
+from support import TIMEOUT_SECONDS, ask, documented, output_of, running
+
+both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
+
+
+@pytest.fixture
+def node(cluster: Cluster) -> Node:
+    cluster.until_equal()
+    assert ask(cluster.nodes[0], "FLUSHALL") == "OK"
+    return cluster.nodes[0]
+
+
+@both_tools
+def test_commands_in_both_protocols(node: Node, tool: str) -> None:
+    typed = b"SET k 'a b'\nGET k\nMULTI\nINCR n\nHSET h f v\nEXEC\nWAIT 2 0\n"
+    assert ask(node, tool=tool, stdin=typed).splitlines() == ["OK", "a b", "OK", "QUEUED", "QUEUED", "1", "1", "2"]
+    assert ask(node, "--no-raw", "HGETALL", "h", tool=tool) == '1) "f"\n2) "v"'
+    assert ask(node, "--no-raw", "-3", "HGETALL", "h", tool=tool) == '1# "f" => "v"'
+    assert ask(node, "--no-raw", "-3", "-n", "1", "GET", "k", tool=tool) == "(nil)"
+
+
+@both_tools
+def test_many_keys_are_loaded_listed_and_measured(node: Node, tool: str) -> None:
+    keys = [f"k{number:04}" for number in range(3000)]
+    commands = "".join(f"SET {key} v\r\n" for key in keys) + "SET long 0123456789\r\nHSET wide a 1 b 2\r\n"
+    assert ask(node, "--pipe", tool=tool, stdin=commands.encode()).endswith("errors: 0, replies: 3002")
+    assert ask(node, "--scan", tool=tool).split() == [*keys, "long", "wide"]
+    assert ask(node, "--scan", "--pattern", "k*7", tool=tool).split() == keys[7::10]
+    report = ask(node, "--bigkeys", tool=tool)
+    assert "Sampled 3002 keys" in report
+    assert re.search(r"string found \W+long\W+ has 10 bytes", report)
+    assert re.search(r"hash found \W+wide\W+ has 2 fields", report)
+
+
+def type_until(terminal: int, typed: str, expected: str) -> None:
+    """Types at a terminal, and waits until its output matches a pattern."""
+    os.write(terminal, typed.encode())
+    shown = bytearray()
+
+    def match() -> re.Match[str] | None:
+        if select.select([terminal], [], [], 0)[0]:
+            shown.extend(os.read(terminal, 1 << 16))
+        return re.search(expected, shown.decode(), re.DOTALL)
+
+    try:
+        until(match)
+    except TimeoutError:
+        pytest.fail(f"{typed!r} shows {shown.decode()!r}")
+
+
+@both_tools
+def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
+    terminal, device = pty.openpty()
+    termios.tcsetwinsize(device, (24, 200))
+    command, prompt = [tool, "-p", str(node.redis_port)], f"{node.redis_port}> "
+    environment = os.environ | {"TERM": "xterm", "REDISCLI_HISTFILE": os.devnull}
+    with running(command, stdin=device, stdout=device, stderr=device, env=environment) as process:
+        type_until(terminal, "", prompt)
+        type_until(terminal, "help SET\r", rf"key value \[NX\|XX\].*Writes a value.*{prompt}")
+        type_until(terminal, "help @hash\r", f"HGETALL.*{prompt}")
+        type_until(terminal, "setex ", "key seconds value")
+        type_until(terminal, "k 3600 typed\r", f"OK.*{prompt}")
+        os.write(terminal, b"quit\r")
+        assert process.wait(PATIENCE_SECONDS) == 0
+    os.close(terminal)
+    os.close(device)
+    assert ask(node, "GET", "k") == "typed"
+
+
+def test_the_documented_commands(node: Node) -> None:
+    benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in documented("Tools", node).splitlines())
+    measured = re.findall(r"([A-Z_]+)(?: \(10 keys\))?: \S+ requests per second", benchmark)
+    assert measured == ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HSET", "MSET"]
+    assert ask(node, "GET", "counter:__rand_int__") == "1000"
+    assert scan == "key:__rand_int__\n"
+    assert "Sampled 3 keys" in sizes
+
+
+def test_the_default_benchmark_stops_at_lists(node: Node) -> None:
+    command = ["redis-benchmark", "-p", str(node.redis_port), "-n", "100", "-q"]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    assert result.returncode == 1 and "unknown command 'LPUSH'" in result.stderr
+
+
+def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -> None:
+    cluster.until_equal()
+    with Client(node.url, timeout=PATIENCE_SECONDS) as client, client.watch(key="h") as watch:
+        events, session = iter(watch), client.session()
+        assert next(events).kind == "start"
+        with cluster.without(0):
+            ask(node, "HSET", "h", "a", "1")
+            ask(cluster.nodes[1], "HSET", "h", "b", "2")
+        for written in (b"\x81\xa1a\xa11", b"\x81\xa1b\xa12"):
+            assert [(entry.data, entry.map) for entry in next(events).entries] == [(written, True)]
+        merged = b"\x82\xa1a\xa11\xa1b\xa12"
+        assert [(sibling.value, sibling.map) for sibling in session.read_bytes("h")] == [(merged, True)]
+        assert [(item.value, item.data, item.siblings) for item in session.items("h")] == [(None, merged, 1)]
+        with pytest.raises(SiblingsLeftOut):
+            session.update("h", max, default="text")
+        ask(node, "HDEL", "h", "a", "b")
+        assert [entry.deleted for entry in next(events).entries] == [True]
+
+
+def test_the_causeway_command_reads_a_hash_as_bytes(node: Node) -> None:
+    ask(node, "HSET", "shown", "a", "1")
+    causeway, at_node = ["env", "-i", binary()], ["--node", node.url]
+    assert output_of(*causeway, "get", "shown", *at_node) == b"\x81\xa1a\xa11"
+    for table in (["get", "shown", "--all"], ["keys", "--values"]):
+        assert output_of(*causeway, *table, *at_node).split()[-2:] == [b"bytes", rb"\x81\xa1a\xa11"]
+    with running([*causeway, "watch", "--key", "shown", "--after", "0", *at_node], stdout=subprocess.PIPE) as watch:
+        assert watch.stdout is not None
+        assert watch.stdout.readline().strip().endswith(r"shown (bytes) = \x81\xa1a\xa11")
