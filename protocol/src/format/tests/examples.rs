@@ -14,8 +14,8 @@ use crate::format::report::{
 };
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
-    Checkpoint, Echo, Entry, Expiry, Key, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling, Siblings,
-    Statement, Totals, TraceContext, Ttl, Value,
+    Checkpoint, Echo, Entry, Expiry, Key, Map, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling,
+    Siblings, Statement, Totals, TraceContext, Ttl, Value,
 };
 
 pub(super) fn origin(node: u32, incarnation: u64) -> Origin {
@@ -316,6 +316,13 @@ pub(super) fn extended_siblings() -> Siblings {
         Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Counter(-2)),
         Sibling { expiry: expiry(), ..Sibling::without_value(dot(4, 5, 6), Hlc(99), 2) },
     ])
+}
+
+pub(super) fn map() -> Value {
+    let mut map = Map::default();
+    map.set(b"b", None, Hlc(99));
+    map.set(b"a", Some(b"\xff"), Hlc(7));
+    Value::Map(map.into())
 }
 
 pub(super) fn identity_with_versions() -> StoredIdentity {

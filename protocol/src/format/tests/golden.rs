@@ -8,7 +8,7 @@ use super::examples;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
 use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state_transfer, token};
-use crate::replica::{Protocol, Push, PushAnswer, Statement};
+use crate::replica::{Protocol, Push, PushAnswer, Statement, Value};
 
 macro_rules! golden {
     ($name:ident, $value:expr, $encode:expr, $decode:expr) => {
@@ -37,6 +37,7 @@ golden!(
 );
 golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, siblings::decode_stored);
+golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
@@ -117,6 +118,14 @@ fn messages_of_version_1_are_read() {
     let push = message::decode_push(&unhex(include_str!("../fixtures/v1/push.hex").trim())).unwrap();
     let expected = examples::push_with_ops();
     assert_eq!(push, Push { sender: of_version_1(expected.sender.clone()), ..expected });
+}
+
+#[test]
+fn fields_of_a_map_that_are_repeated_or_out_of_order_are_refused() {
+    for name in ["4162", "4163"] {
+        let bytes = unhex(&include_str!("../fixtures/protocol3/map.hex").trim().replace("4161", name));
+        assert!(minicbor::decode::<Value>(&bytes).unwrap_err().to_string().contains("not in order"));
+    }
 }
 
 #[test]

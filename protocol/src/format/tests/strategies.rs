@@ -14,8 +14,8 @@ use crate::format::backup::BackupHead;
 use crate::format::base::Base;
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
-    Checkpoint, Echo, Entry, Expiry, Key, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling, Siblings,
-    Statement, Totals, TraceContext, Value,
+    Checkpoint, Echo, Entry, Expiry, Key, Map, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling,
+    Siblings, Statement, Totals, TraceContext, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -46,7 +46,17 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
 
 fn any_value() -> impl Strategy<Value = Value> {
     let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
-    prop_oneof![6 => any_text().prop_map(Value::Text), 1 => bytes, 1 => any::<i128>().prop_map(Value::Counter)]
+    let counter = any::<i128>().prop_map(Value::Counter);
+    prop_oneof![8 => any_text().prop_map(Value::Text), 1 => bytes, 1 => counter, 1 => any_map()]
+}
+
+fn any_map() -> impl Strategy<Value = Value> {
+    let bytes = || vec(any::<u8>(), 0..4);
+    vec((bytes(), option::of(bytes()), any::<u64>()), 0..4).prop_map(|fields| {
+        let mut map = Map::default();
+        fields.iter().for_each(|(name, value, stamp)| map.set(name, value.as_deref(), Hlc(*stamp)));
+        Value::Map(map.into())
+    })
 }
 
 fn any_expiry() -> impl Strategy<Value = Expiry> {

@@ -6,6 +6,7 @@ mod crowd;
 mod damaged;
 mod duplicate_ids;
 mod faults;
+mod maps;
 mod members;
 mod mesh;
 mod random;
