@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use super::ServerState;
 use super::call::{Call, ClientSession};
 use super::commands::Access;
-use super::error::{CommandError, Reach, Result, coded, refusal};
+use super::error::{CommandError, Reach, Result, refusal};
 use super::keyspace::Keyspace;
 use super::memory::{ALLOWANCE_BYTES, Lease};
 use super::pipeline::{Invocation, Step};
@@ -66,7 +66,9 @@ impl CommandBatch {
 
     fn read(self) -> Result<BatchOutcome> {
         let reader = self.server.node.reader()?;
-        self.run(&reader).map(|(outcome, _)| outcome)
+        let (outcome, changes) = self.run(&reader)?;
+        // Nothing would write these changes, so they must not be acknowledged.
+        if changes.is_empty() { Ok(outcome) } else { Err(bug()) }
     }
 
     fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
@@ -77,17 +79,17 @@ impl CommandBatch {
         // On the owner thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
         let StepRunner { session, keys, replies, .. } = runner;
-        let _memory = hold(&server, &replies)?;
+        let _memory = hold(&server, replies.bytes.len())?;
         Ok((BatchOutcome { finished, replies, session, dot: None, _memory }, keys.into_changes()?))
     }
 }
 
-fn hold(server: &ServerState, replies: &ReplyBuffer) -> Result<Option<Lease>> {
-    if replies.bytes.len() <= 2 * ALLOWANCE_BYTES {
+fn hold(server: &ServerState, reply_bytes: usize) -> Result<Option<Lease>> {
+    if reply_bytes <= 2 * ALLOWANCE_BYTES {
         return Ok(None);
     }
     let mut lease = server.reply_memory.lease();
-    lease.resize(replies.bytes.len());
+    lease.resize(reply_bytes);
     if !lease.fits() {
         server.options.metrics.shared.refused_answers.inc();
         return Err(refusal("TRYAGAIN", "too many replies wait for their clients (CAUSEWAY_MAX_ANSWERS_BYTES)"));
@@ -115,7 +117,11 @@ impl StepRunner<'_> {
             match step {
                 Step::Run(command) => self.command(command, None)?,
                 Step::Queued => self.replies.push(&Reply::Status("QUEUED"), self.session.resp)?,
-                Step::Exec(commands) => self.transaction(commands.as_deref())?,
+                Step::Exec(Ok(commands)) => self.transaction(commands)?,
+                Step::Exec(Err(error)) => {
+                    self.session.watched = None;
+                    self.replies.push_error(error);
+                }
                 Step::Fail(error) => self.replies.push_error(error),
             }
             if self.session.flushed_through.is_some() {
@@ -130,12 +136,8 @@ impl StepRunner<'_> {
         Ok(steps.len())
     }
 
-    fn transaction(&mut self, commands: Option<&[Invocation]>) -> Result<()> {
+    fn transaction(&mut self, commands: &[Invocation]) -> Result<()> {
         let watched = self.session.watched.take();
-        let Some(commands) = commands else {
-            self.replies.push_error(&coded("EXECABORT", "Transaction discarded because of previous errors."));
-            return Ok(());
-        };
         for (key, version) in watched.iter().flat_map(|watched| &watched.keys) {
             if self.keys.version(key)?.as_ref() != Some(version) {
                 return self.replies.push(&Reply::NullArray, self.session.resp);
@@ -152,7 +154,13 @@ impl StepRunner<'_> {
         args.next();
         match spec.call(&mut Call { name: spec.name, args, session, keys, server, transaction }) {
             Ok(_) if session.flushed_through.is_some() => {}
-            Ok(reply) => replies.push(&reply, session.resp)?,
+            Ok(reply) => {
+                // A reply without room is refused before its values are copied.
+                let bytes = reply.estimated_bytes().min(server.options.limits.answer_bytes);
+                let _memory = hold(server, replies.bytes.len() + bytes)?;
+                replies.bytes.reserve(bytes);
+                replies.push(&reply, session.resp)?;
+            }
             Err(error) if error.reach == Reach::Command => replies.push_error(&error),
             Err(refusal) => return Err(refusal),
         }

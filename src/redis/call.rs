@@ -9,6 +9,7 @@ use super::ServerState;
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::keyspace::{KeyVersion, Keyspace};
+use super::memory::Lease;
 use super::numbers::integer;
 use super::reply::Resp;
 use crate::causality::Dot;
@@ -48,6 +49,7 @@ pub(super) struct ClientSession {
 pub(super) struct Watchlist {
     pub(super) keys: BTreeMap<Key, KeyVersion>,
     pub(super) memory_bytes: usize,
+    pub(super) lease: Option<Arc<Lease>>,
 }
 
 impl ClientSession {
@@ -77,13 +79,18 @@ impl<'a> Call<'a, '_> {
         integer(self.bytes()?).ok_or(NOT_AN_INTEGER)
     }
 
+    pub(super) fn integer_between(&mut self, min: i64, max: i64) -> Result<i64> {
+        let number = Some(self.integer()?).filter(|number| (min..=max).contains(number));
+        number.ok_or_else(|| format!("value is out of range, value must between {min} and {max}").into())
+    }
+
     /// Takes an option or a subcommand, in lower case.
     pub(super) fn option(&mut self) -> Option<String> {
         self.args.next().map(|word| shown(word).to_ascii_lowercase())
     }
 
     pub(super) fn database(&mut self) -> Result<usize> {
-        usize::try_from(self.integer()?)
+        usize::try_from(self.integer_between(i32::MIN.into(), i32::MAX.into())?)
             .ok()
             .filter(|index| *index < DATABASES.len())
             .ok_or(error("DB index is out of range"))

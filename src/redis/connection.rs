@@ -15,7 +15,7 @@ use super::batch::{self, CommandBatch};
 use super::call::ClientSession;
 use super::commands::wait_for_peers;
 use super::error::{CommandError, Reach, Result, coded, error};
-use super::memory::Lease;
+use super::memory::{ALLOWANCE_BYTES, Lease};
 use super::pipeline::{Pipeline, Step};
 use super::reply::ReplyBuffer;
 use super::socket::Socket;
@@ -30,7 +30,7 @@ pub(super) struct RedisConnection<'a, S> {
     socket: Socket<S>,
     pipeline: Pipeline,
     session: ClientSession,
-    /// Counts the pipeline, its steps, and the watched keys.
+    /// Counts the pipeline and its steps.
     memory: Lease,
     deadline: Option<Instant>,
 }
@@ -68,7 +68,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         let is_authenticated = self.session.is_authenticated;
         self.socket.is_trusted = is_authenticated;
         self.count_memory(&[]);
-        let may_idle = is_authenticated && self.memory.is_within_allowance();
+        let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
+        let may_idle = is_authenticated && self.memory.is_within_allowance() && watches_little;
         self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
         let arrival = self.socket.until(|socket| socket.has_ended || !socket.input.is_empty());
         match self.deadline {
@@ -99,15 +100,13 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     }
 
     fn count_memory(&mut self, steps: &[Step]) {
-        let watched = self.session.watched.as_ref().map_or(0, |watched| watched.memory_bytes);
-        self.memory
-            .resize(watched + self.pipeline.memory_bytes() + steps.iter().map(Step::memory_bytes).sum::<usize>());
+        self.memory.resize(self.pipeline.memory_bytes() + steps.iter().map(Step::memory_bytes).sum::<usize>());
     }
 
     async fn run(&mut self, steps: Arc<Vec<Step>>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
         let (mut next, mut singly_until) = (0, 0);
         while next < steps.len() {
-            self.socket.until(Socket::has_room_for_replies).await?;
+            self.socket.until_room_for_replies().await?;
             if let Step::Run(command) = &steps[next]
                 && command.spec.name == "wait"
             {
@@ -137,6 +136,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                         break;
                     }
                     next = end;
+                    if error.code == "TRYAGAIN" {
+                        self.socket.back_off().await?;
+                    }
                 }
             }
             if next < steps.len() {

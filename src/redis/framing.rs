@@ -5,6 +5,7 @@
 //! crate as a second implementation.
 
 use super::error::{CommandError, Result};
+use super::memory::{ALLOWANCE_BYTES, compact};
 use super::numbers::integer;
 
 /// The longest inline command, as in Redis.
@@ -12,6 +13,8 @@ const MAX_LINE_BYTES: usize = 64 << 10;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
+/// Room for the options that may follow a value.
+const OPTION_BYTES: usize = 32;
 
 /// A command's name and arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -80,20 +83,27 @@ impl Parser {
                 self.take_line(input, max_bytes)?;
             }
             if self.missing_bytes == 0 && self.missing_words == 0 && self.command.words > 0 {
-                return Ok(Some(std::mem::take(&mut self.command)));
+                let RawCommand { bytes, words } = std::mem::take(&mut self.command);
+                return Ok(Some(RawCommand { bytes: compact(bytes), words }));
             }
         }
         Ok(None)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.command.bytes.len() + self.line.len()
+        let bytes = &self.command.bytes;
+        self.line.len() + if bytes.len() > ALLOWANCE_BYTES { bytes.capacity() } else { bytes.len() }
     }
 
     fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
         let (part, rest) = input.split_at(self.missing_bytes.min(input.len()));
         *input = rest;
         let bytes = &mut self.command.bytes;
+        let needed = bytes.len() + part.len();
+        if needed > bytes.capacity() {
+            // A large word gets its room at once: each step of growth would leave a freed buffer with the allocator.
+            bytes.reserve(OPTION_BYTES + if needed > ALLOWANCE_BYTES { self.missing_bytes } else { part.len() });
+        }
         bytes.extend_from_slice(part);
         self.missing_bytes -= part.len();
         if self.missing_bytes == 0 {

@@ -132,8 +132,11 @@ impl<'a> Keyspace<'a> {
         self.get(key)?.map_or_else(|| Ok(Arc::default()), |item| item.value.map().cloned().ok_or(WRONG_TYPE))
     }
 
-    /// Returns `None` if this batch has changed the key.
+    /// Returns `None` if this batch has written the key. All keys without a value have the same version.
     pub(super) fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
+        if self.get(key)?.is_none() {
+            return Ok(Some(KeyVersion::new()));
+        }
         let siblings = self.reader.siblings(key)?;
         let mut version: KeyVersion = siblings.unexpired(self.now()).map(|(it, expiry)| (it.dot, expiry)).collect();
         version.sort_unstable();

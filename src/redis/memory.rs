@@ -8,6 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 
+/// Drops the spare capacity of a buffer that is counted by its length. `shrink_to_fit` may keep the whole allocation.
+pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
+    const TOLERATED_BYTES: usize = 128;
+    if bytes.capacity() - bytes.len() > TOLERATED_BYTES + bytes.len() / 16 { bytes.clone() } else { bytes }
+}
+
 pub(super) struct Budget {
     limit: usize,
     used: AtomicUsize,

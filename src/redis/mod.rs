@@ -26,6 +26,8 @@ mod pipeline;
 mod reply;
 mod socket;
 mod telemetry;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

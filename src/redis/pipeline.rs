@@ -1,7 +1,7 @@
 //! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
 
 use super::commands::{self, CommandSpec};
-use super::error::{CommandError, error, within};
+use super::error::{CommandError, Result, coded, error, within};
 use super::framing::{Parser, RawCommand};
 use super::memory::ALLOWANCE_BYTES;
 use super::socket::ByteQueue;
@@ -9,6 +9,8 @@ use super::socket::ByteQueue;
 /// The limits of the steps that are parsed ahead.
 const MAX_STEPS: usize = 512;
 const MAX_STEP_BYTES: usize = 256 << 10;
+
+const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded because of previous errors.");
 
 /// A known command with a valid number of arguments.
 pub(super) struct Invocation {
@@ -19,8 +21,8 @@ pub(super) struct Invocation {
 pub(super) enum Step {
     Run(Invocation),
     Queued,
-    /// `EXEC` with its commands, or without if one of them could not be queued.
-    Exec(Option<Vec<Invocation>>),
+    /// `EXEC` with its commands, or with the reason why they are discarded.
+    Exec(Result<Vec<Invocation>>),
     Fail(CommandError),
 }
 
@@ -28,7 +30,7 @@ impl Step {
     pub(super) fn commands(&self) -> &[Invocation] {
         match self {
             Self::Run(command) => std::slice::from_ref(command),
-            Self::Exec(Some(commands)) => commands,
+            Self::Exec(Ok(commands)) => commands,
             _ => &[],
         }
     }
@@ -81,7 +83,12 @@ impl Pipeline {
                 Err(error) => self.end(error),
             };
             bytes += step.memory_bytes();
+            // The commands after `RESET` may not be authenticated.
+            let is_last = matches!(&step, Step::Run(command) if command.spec.name == "reset");
             steps.push(step);
+            if is_last {
+                break;
+            }
         }
         steps
     }
@@ -96,7 +103,14 @@ impl Pipeline {
         let spec = match commands::look_up(raw.words()) {
             Ok(spec) => spec,
             // Any web page can make a browser send a request to this port, with commands in its body.
-            Err(_) if is_http(&raw) => return self.end(error("this port speaks the Redis protocol, not HTTP")),
+            Err(_) if is_named(&raw, "post") || is_named(&raw, "host:") => {
+                return self.end(error("this port speaks the Redis protocol, not HTTP"));
+            }
+            Err(error) if is_authenticated && is_named(&raw, "exec") => {
+                self.transaction = None;
+                let message = format!("Transaction discarded because of: {}", error.message).into();
+                return Step::Exec(Err(CommandError { message, ..DISCARDED }));
+            }
             Err(error) => return self.fail(error),
         };
         match (spec.name, &mut self.transaction) {
@@ -108,7 +122,9 @@ impl Pipeline {
             ("multi", Some(_)) => return Step::Fail(error("MULTI calls can not be nested")),
             ("watch", Some(_)) => return Step::Fail(error("WATCH inside MULTI is not allowed")),
             ("discard" | "reset", Some(_)) => self.transaction = None,
-            ("exec", Some(_)) => return Step::Exec(self.transaction.take().and_then(|open| open.commands)),
+            ("exec", Some(_)) => {
+                return Step::Exec(self.transaction.take().and_then(|open| open.commands).ok_or(DISCARDED));
+            }
             (_, Some(OpenTransaction { commands: None, .. })) => return Step::Queued,
             (_, Some(OpenTransaction { commands: Some(commands), bytes })) => {
                 *bytes += raw.memory_bytes();
@@ -128,6 +144,6 @@ impl Pipeline {
     }
 }
 
-fn is_http(raw: &RawCommand) -> bool {
-    raw.words().next().is_some_and(|name| name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
+fn is_named(raw: &RawCommand, name: &str) -> bool {
+    raw.words().next().is_some_and(|first| first.eq_ignore_ascii_case(name.as_bytes()))
 }

@@ -36,6 +36,18 @@ impl Reply {
     pub(super) fn map(pairs: impl IntoIterator<Item = (impl Into<Self>, impl Into<Self>)>) -> Self {
         Self::Map(pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
     }
+
+    /// Returns about how many bytes the encoding has.
+    pub(super) fn estimated_bytes(&self) -> usize {
+        const FRAMING_BYTES: usize = 13;
+        let content = match self {
+            Self::Bulk(bytes) => bytes.len(),
+            Self::Array(items) | Self::Set(items) => items.iter().map(Self::estimated_bytes).sum(),
+            Self::Map(pairs) => pairs.iter().flat_map(|(name, value)| [name, value]).map(Self::estimated_bytes).sum(),
+            _ => 0,
+        };
+        FRAMING_BYTES + content
+    }
 }
 
 impl From<i64> for Reply {

@@ -9,15 +9,19 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::timeout;
 
 use super::ServerState;
-use super::memory::{ALLOWANCE_BYTES, Lease};
+use super::memory::{ALLOWANCE_BYTES, Lease, compact};
 
 const READ_BYTES: usize = 64 << 10;
 /// Shorter chunks are joined, which saves system calls and bounds their number.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
+/// How long a connection that lacks memory waits until it looks at the budgets again.
+const BUDGET_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
@@ -42,7 +46,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Self { stream, input, output, is_flushed: true, has_ended: false, is_trusted: false }
     }
 
-    pub(super) fn has_room_for_replies(&self) -> bool {
+    /// Waits until the client has read enough replies, or other connections have freed memory.
+    pub(super) async fn until_room_for_replies(&mut self) -> io::Result<()> {
+        self.until(|_| true).await?;
+        while !self.has_room_for_replies() {
+            timeout(BUDGET_INTERVAL, self.until(Self::has_room_for_replies)).await.unwrap_or(Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// Pauses if memory for replies is short. Else a pipeline would read large values at full speed, all to be refused.
+    pub(super) async fn back_off(&mut self) -> io::Result<()> {
+        let room = self.until(|socket| socket.output.lease.has_room_for_pipelines());
+        timeout(BUDGET_INTERVAL, room).await.unwrap_or(Ok(()))
+    }
+
+    fn has_room_for_replies(&self) -> bool {
         self.output.lease.is_within_allowance() || (self.is_trusted && self.output.lease.has_room_for_pipelines())
     }
 
@@ -116,7 +135,9 @@ impl ByteQueue {
         match self.chunks.back_mut() {
             _ if chunk.is_empty() => {}
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
-            _ => self.chunks.push_back(chunk),
+            // Most short chunks leave an empty queue at once.
+            None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
+            _ => self.chunks.push_back(compact(chunk)),
         }
     }
 

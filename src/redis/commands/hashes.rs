@@ -1,11 +1,12 @@
 //! Hashes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::redis::call::Call;
 use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, SYNTAX, error, within};
 use crate::redis::numbers::{Decimal, integer};
-use crate::redis::reply::{OK, Reply, Resp};
+use crate::redis::reply::{OK, Reply, Resp, check_size};
 use crate::replica::Map;
 
 fn hash(call: &mut Call) -> Result<Arc<Map>> {
@@ -19,6 +20,7 @@ pub(super) fn hget(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn hmget(call: &mut Call) -> Result<Reply> {
     let map = hash(call)?;
+    check_size(call.args.len() * size_of::<Reply>(), call.server.options.limits.answer_bytes)?;
     Ok(Reply::array(call.args.clone().map(|name| map.get(name))))
 }
 
@@ -48,7 +50,7 @@ pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn hrandfield(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let count = if call.args.len() > 0 { Some(call.integer()?) } else { None };
+    let count = if call.args.len() > 0 { Some(call.integer_between(-i64::MAX, i64::MAX)?) } else { None };
     let with_values = match (call.option().as_deref(), call.args.len()) {
         (None, _) => false,
         (Some("withvalues"), 0) => true,
@@ -92,8 +94,9 @@ pub(super) fn hsetnx(call: &mut Call) -> Result<Reply> {
 pub(super) fn hdel(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let map = call.keys.hash(&key)?;
-    let marks: Vec<_> =
-        call.args.clone().filter(move |name| map.get(name).is_some()).map(|name| (name, None)).collect();
+    // Unlike `collect`, `extend` takes no memory for repeated names.
+    let mut marks = BTreeMap::new();
+    marks.extend(call.args.clone().filter(move |name| map.get(name).is_some()).map(|name| (name, None)));
     if marks.is_empty() { Ok(Reply::Integer(0)) } else { call.keys.set_fields(&key, marks).map(Reply::from) }
 }
 

@@ -145,3 +145,20 @@ pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
     };
     if count == spec.arity || (spec.arity < 0 && count >= -spec.arity) { Ok(spec) } else { Err(wrong_arity(spec.name)) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::COMMANDS;
+
+    #[test]
+    fn the_docs_list_the_commands_of_the_table() {
+        let mut table = "| group | commands |\n|---|---|".to_owned();
+        for group in COMMANDS.chunk_by(|one, other| one.group == other.group) {
+            let names: Vec<_> = group.iter().map(|spec| format!("`{}`", spec.name.to_uppercase())).collect();
+            table += &format!("\n| {:?} | {} |", group[0].group, names.join(", "));
+        }
+        let page = include_str!("../../../docs/redis.md");
+        let listed = page.split_once("<!-- commands -->").and_then(|(_, rest)| rest.split_once("<!-- /commands -->"));
+        assert!(listed.is_some_and(|(listed, _)| listed.trim() == table), "docs/redis.md must have:\n{table}");
+    }
+}

@@ -8,7 +8,7 @@ use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, shown, wrong_arity};
 use crate::redis::glob::Glob;
-use crate::redis::reply::Reply;
+use crate::redis::reply::{Reply, check_size};
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
 pub(super) const REDIS_VERSION: &str = "7.0.0";
@@ -77,7 +77,11 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
     let matches = |pattern: &[u8], name: &str| {
         Glob::new(&pattern.to_ascii_lowercase()).is_ok_and(|glob| glob.matches(name.as_bytes()))
     };
-    Ok(Reply::map(SETTINGS.into_iter().filter(|(name, _)| call.args.clone().any(|pattern| matches(pattern, name)))))
+    Ok(Reply::map(SETTINGS.into_iter().filter_map(|(name, value)| {
+        let pattern = call.args.clone().find(|pattern| matches(pattern, name))?;
+        // A client finds a setting under its own spelling.
+        Some((if pattern.eq_ignore_ascii_case(name.as_bytes()) { pattern } else { name.as_bytes() }, value))
+    })))
 }
 
 pub(super) fn time(call: &mut Call) -> Result<Reply> {
@@ -86,8 +90,10 @@ pub(super) fn time(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn command(call: &mut Call) -> Result<Reply> {
+    /// The most memory that the description of a command takes.
+    const DESCRIPTION_BYTES: usize = 4 << 10;
     let subcommand = call.args.next().unwrap_or(b"info");
-    call.check_key_count(call.args.len())?;
+    check_size(call.args.len() * DESCRIPTION_BYTES, call.server.options.limits.answer_bytes)?;
     let named: Vec<_> = match call.args.len() {
         0 => COMMANDS.iter().map(Some).collect(),
         _ => call.args.clone().map(find).collect(),
