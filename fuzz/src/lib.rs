@@ -3,4 +3,6 @@
 
 #[cfg(feature = "server")]
 pub mod body;
+#[cfg(feature = "server")]
+pub mod redis;
 pub mod targets;

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+mod redis;
 mod tls;
 
 use std::ffi::OsString;

@@ -8,5 +8,6 @@ mod faults;
 mod local;
 mod operations;
 mod otlp;
+mod redis;
 mod repo;
 mod support;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use reqwest::Method;
 
+use crate::redis::{self, client::Client};
 use crate::support::api::{Api, send};
 use crate::support::cluster::Cluster;
 use crate::support::until;
@@ -149,7 +150,8 @@ async fn nothing_that_a_client_chose_is_a_label() {
 /// docs/observability.md lists every metric with its type and labels, and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_about_metrics_is_complete_and_true() {
-    let cluster = Cluster::mesh().await;
+    let (cluster, redis_ports) = redis::cluster(&[]).await;
+    Client::connect(redis_ports[0]).pipeline("GET key; UNKNOWN");
     cluster.api(0).set("key", "value").await;
     cluster.until_equal(1).await;
     let shown = scrape(cluster.api(0)).await;

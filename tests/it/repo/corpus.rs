@@ -8,6 +8,9 @@ use std::path::Path;
 #[path = "../../../fuzz/src/body.rs"]
 mod body;
 #[allow(unreachable_pub)]
+#[path = "../../../fuzz/src/redis.rs"]
+pub(crate) mod redis;
+#[allow(unreachable_pub)]
 #[path = "../../../fuzz/src/targets/mod.rs"]
 mod targets;
 
@@ -24,7 +27,9 @@ fn inputs(target: &str) -> Vec<Vec<u8>> {
 #[test]
 fn every_input_of_the_corpus_is_played() {
     let mut bytes = 0;
-    for (name, target) in targets::TARGETS.iter().chain([&("body", body::body as targets::Target)]) {
+    for (name, target) in
+        targets::TARGETS.iter().chain(&[("body", body::body as targets::Target), ("redis", redis::redis)])
+    {
         let inputs = inputs(name);
         assert!(!inputs.is_empty(), "there is no corpus for {name}");
         for input in inputs {

@@ -1,0 +1,70 @@
+//! The fuzz target `redis`, which needs the server.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway::causality::NodeId;
+use causeway::listen::WireProtocol;
+use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway::replica::{Recovered, ReplicaOptions, Seed};
+use causeway::requests::RequestMetrics;
+use causeway::storage::MemoryStorage;
+use prometheus::Registry;
+use tokio::io::{AsyncRead, AsyncReadExt, join};
+
+pub const WIDE: RedisLimits = RedisLimits {
+    key_bytes: 1 << 10,
+    value_bytes: 64 << 10,
+    request_bytes: 256 << 10,
+    entries: 10_000,
+    answer_bytes: 256 << 10,
+    bodies_bytes: 1 << 20,
+    answers_bytes: 1 << 20,
+};
+const NARROW: RedisLimits =
+    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, answer_bytes: 256, ..WIDE };
+
+/// Sends bytes to a new node on one connection. The first byte selects the limits, and where the bytes are split. No
+/// command panics, and afterwards another client can delete all keys and write.
+pub fn redis(input: &[u8]) {
+    let Some((kind, bytes)) = input.split_first() else { return };
+    let (first, second) = bytes.split_at(bytes.len() * usize::from(kind >> 1) / 128);
+    let node = node();
+    let server = server(node.handle.clone(), if kind & 1 == 0 { WIDE } else { NARROW });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let replies = runtime.block_on(exchange(&server, first.chain(second)));
+    // The server catches the panic of a command, and answers with an error.
+    const PANIC: &str = "hit a bug";
+    assert!(!replies.contains(PANIC) || String::from_utf8_lossy(bytes).contains(PANIC), "{replies}");
+    assert!(replies.is_empty() || replies.ends_with("\r\n"), "half a reply: {replies}");
+    let replies = runtime.block_on(exchange(&server, &b"FLUSHALL\nINCR n\nDBSIZE\n"[..]));
+    assert_eq!(replies, "+OK\r\n:1\r\n:1\r\n");
+    node.stop();
+}
+
+/// Serves one connection until its bytes end, and returns the replies.
+pub async fn exchange(server: &RedisServer, bytes: impl AsyncRead + Unpin + Send) -> String {
+    let mut replies = Vec::new();
+    server.serve(join(bytes, &mut replies), pending()).await;
+    String::from_utf8_lossy(&replies).into_owned()
+}
+
+pub fn server(node: NodeHandle, limits: RedisLimits) -> RedisServer {
+    let registry = Registry::new();
+    let metrics = RedisMetrics::register(&registry, RequestMetrics::register(&registry));
+    RedisServer::new(node, RedisOptions { limits, port: 0, clients: Default::default(), sampler: None, metrics })
+}
+
+fn node() -> RunningNode {
+    let options = NodeOptions {
+        replica: ReplicaOptions::new("fuzz", NodeId(0), Vec::new()),
+        seed: Seed { boot: 1, random: 2 },
+        admission: AdmissionLimit { requests: 16, bytes: 64 << 20, wait: Duration::from_secs(20) },
+        addresses: Vec::new(),
+        min_free_bytes: 0,
+        max_log_bytes: 1 << 30,
+    };
+    start(options, Arc::new(MemoryStorage::new()), Recovered::default(), Arc::new(NoObserver)).expect("two threads")
+}

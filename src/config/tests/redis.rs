@@ -1,0 +1,23 @@
+//! The settings of the Redis port.
+
+use super::{load, node0, problems, temporary_file};
+
+#[test]
+fn the_port_is_off_unless_it_has_a_valid_address() {
+    assert_eq!(load(&node0(&[])).unwrap().redis_listen, None);
+    let config = load(&node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6380")])).unwrap();
+    assert_eq!(config.redis_listen.unwrap().port(), 6380);
+    for (name, value) in [("CAUSEWAY_REDIS_LISTEN", "6380"), ("CAUSEWAY_REDIS_MAX_CONNECTIONS", "0")] {
+        assert!(matches!(&problems(&node0(&[(name, value)]))[..], [problem] if problem.contains(name)), "{name}");
+    }
+}
+
+#[test]
+fn an_unprotected_port_is_only_for_this_machine() {
+    const OPEN: (&str, &str) = ("CAUSEWAY_REDIS_LISTEN", "0.0.0.0:6380");
+    let found = problems(&node0(&[OPEN]));
+    assert!(matches!(&found[..], [problem] if problem.contains(OPEN.0) && problem.contains("loopback")), "{found:?}");
+    assert!(load(&node0(&[OPEN, ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings[0].contains(OPEN.1));
+    let (_file, path) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
+    assert!(load(&node0(&[OPEN, ("CAUSEWAY_SECRET_FILE", &path)])).is_ok());
+}

@@ -1,0 +1,99 @@
+//! Tokens and TLS.
+
+use std::sync::Arc;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use serde_json::json;
+use tempfile::{NamedTempFile, TempDir};
+
+use super::RedisNode;
+use super::client::{Client, assert_error, is_error};
+use crate::support::authority::{Authority, TlsFiles};
+use crate::support::tokens::{self, Issued, issue};
+use crate::support::until;
+
+async fn node_with(issued: &[&Issued]) -> (RedisNode, NamedTempFile) {
+    let file = NamedTempFile::new().unwrap();
+    tokens::write(file.path(), issued);
+    (RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await, file)
+}
+
+fn client_with(node: &RedisNode, issued: &Issued) -> Client {
+    let mut client = node.client();
+    client.call(&format!("AUTH {}", issued.token));
+    client
+}
+
+#[tokio::test]
+async fn every_command_needs_a_token_that_is_still_valid() {
+    let [kept, revoked] = ["kept", "revoked"].map(|name| issue(&[name, "--scope", "read,write"]));
+    let (node, file) = node_with(&[&kept, &revoked]).await;
+    let (mut client, mut other) = (node.client(), client_with(&node, &kept));
+    for command in other.call("COMMAND").as_array().unwrap() {
+        let (name, words) = (command[0].as_str().unwrap(), command[1].as_i64().unwrap().unsigned_abs() as usize);
+        if !["auth", "reset", "quit"].contains(&name) {
+            client.expect_error(&format!("{name}{}", " 1".repeat(words - 1)), "-NOAUTH");
+        }
+    }
+    client.expect_error("AUTH wrong", "-WRONGPASS");
+    client.expect_error("HELLO 3 AUTH default wrong", "-WRONGPASS");
+    node.client().expect_error(&format!("AUTH {}", "x".repeat(20_000)), "Protocol error");
+    assert_eq!(client.call(&format!("HELLO 3 AUTH default {}; SET a 1; GET b", revoked.token)), "_");
+
+    tokens::write(file.path(), &[&kept]);
+    let refused = async || client.pipeline("GET a").pop().filter(is_error);
+    assert_error(&until(refused, async || "the token still works".into()).await, "-NOAUTH");
+    assert_eq!(client.next_reply(), None);
+    assert_eq!(other.call("GET a"), "1");
+    assert!(!node.process.log().contains(&revoked.token));
+}
+
+#[tokio::test]
+async fn a_pipeline_can_reset_and_authenticate_again() {
+    let all = issue(&["all", "--scope", "read,write"]);
+    let (node, _file) = node_with(&[&all]).await;
+    let mut client = client_with(&node, &all);
+    for (refused, sum) in [("DBSIZE", 1), ("MULTI", 2)] {
+        let replies = json!(["+RESET", "-NOAUTH Authentication required.", "+OK", sum]);
+        client.expect(&format!("RESET; {refused}; AUTH {}; INCR n", all.token), replies);
+        assert_eq!(client.call("GET n"), sum.to_string());
+    }
+}
+
+#[tokio::test]
+async fn scopes_and_prefixes_hold() {
+    let shop = issue(&["shop", "--scope", "read,write", "--prefix", "cart/", "--prefix", "db2/"]);
+    let [reader, writer] = ["read", "write"].map(|scope| issue(&[scope, "--scope", scope]));
+    let (node, _file) = node_with(&[&shop, &reader, &writer]).await;
+    let [mut shop, mut reader, mut writer] = [shop, reader, writer].map(|issued| client_with(&node, &issued));
+    writer.call("MSET a 1 cart/1 tea; HSET h f 1");
+    let outside = "GET a, MGET cart/1 a, MSET cart/2 x a x, DEL cart/1 a, RENAME cart/1 b, COPY a cart/2, \
+        COPY cart/1 cart/1 DB 1, MOVE cart/1 1, HGETALL h, HSCAN h 0, TTL a, WATCH a, KEYS *, KEYS cart?1, SCAN 0, \
+        DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL, MULTI; DEL cart/1; DEL a; EXEC";
+    let writes = "SET a 2, DEL a, INCR a, EXPIRE a 1, GETEX a EX 1, GETDEL a, HDEL h f, FLUSHALL, MULTI; DEL a; EXEC";
+    let reads = "GET a, SET a 2 GET, GETSET a 2, GETDEL a, INCRBY a 0, HINCRBY h f 0, COPY a b, KEYS *, EXISTS a";
+    for (client, refused) in [(&mut shop, outside), (&mut reader, writes), (&mut writer, reads)] {
+        refused.split(", ").for_each(|commands| client.expect_error(commands, "-NOPERM"));
+    }
+    shop.expect("KEYS cart/*; SELECT 2; INCR a; DBSIZE; FLUSHDB", json!([["cart/1"], "+OK", 1, 1, "+OK"]));
+    reader.expect("KEYS *; GET a; TTL a", json!([["a", "cart/1", "h"], "1", -1]));
+}
+
+#[tokio::test]
+async fn a_node_with_a_certificate_speaks_only_tls() {
+    let (directory, authority) = (TempDir::new().unwrap(), Authority::new("one"));
+    let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);
+    let node = RedisNode::start_with(|launch| files.of(launch, &[authority.pem()])).await;
+    node.client().expect_error("SET plain 1", "this port speaks TLS");
+
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).unwrap()).unwrap();
+    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
+    let mut client = Client::over(StreamOwned::new(connection, node.client().stream));
+    let large = "v".repeat(1 << 20);
+    client.expect(&format!("SET a {large}; GET a; GET plain; QUIT"), json!(["+OK", large, null, "+OK"]));
+    assert_eq!(client.next_reply(), None);
+}

@@ -1,0 +1,154 @@
+//! A blocking client whose framing is that of the crate `redis-protocol`.
+//!
+//! Commands are text, with blanks between words and `; ` between commands. Replies are JSON. A status begins with `+`,
+//! an error with `-`, and verbatim text with `=`. The null of RESP3 is `"_"`, and a null array is `"*-1"`.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use redis_protocol::resp2::types::{OwnedFrame as Frame2, Resp2Frame};
+use redis_protocol::resp3::types::OwnedFrame as Frame3;
+use redis_protocol::{resp2, resp3};
+use serde_json::{Value, json};
+
+use crate::support::PATIENCE;
+
+/// Words that stand for other bytes, as they do in inline commands.
+pub(super) const EMPTY: &str = r#""""#;
+pub(super) const BINARY: &str = r#""\xff\x00\r\n""#;
+
+pub(crate) struct Client<S = TcpStream> {
+    pub(super) stream: S,
+    received: Vec<u8>,
+}
+
+impl Client {
+    pub(crate) fn connect(port: u16) -> Self {
+        let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
+        Self::over(stream)
+    }
+}
+
+impl<S: Read + Write> Client<S> {
+    pub(super) fn over(stream: S) -> Self {
+        Self { stream, received: Vec::new() }
+    }
+
+    /// Sends commands at once, and returns their replies.
+    #[track_caller]
+    pub(crate) fn pipeline(&mut self, commands: &str) -> Vec<Value> {
+        self.send(&encode(commands));
+        commands.split("; ").map(|_| self.reply()).collect()
+    }
+
+    /// Sends commands that must succeed, and returns the last reply.
+    #[track_caller]
+    pub(super) fn call(&mut self, commands: &str) -> Value {
+        let mut replies = self.pipeline(commands);
+        assert!(!replies.iter().any(is_error), "{commands:.200}: {replies:?}");
+        replies.pop().unwrap()
+    }
+
+    #[track_caller]
+    pub(super) fn expect(&mut self, commands: &str, replies: Value) {
+        assert_eq!(Value::from(self.pipeline(commands)), replies, "{commands:.200}");
+    }
+
+    /// Expects that the last command gets an error with this text in it.
+    #[track_caller]
+    pub(super) fn expect_error(&mut self, commands: &str, text: &str) {
+        assert_error(&self.pipeline(commands).pop().unwrap(), text);
+    }
+
+    pub(super) fn send(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).unwrap();
+    }
+
+    #[track_caller]
+    pub(super) fn reply(&mut self) -> Value {
+        self.next_reply().expect("the server closed the connection")
+    }
+
+    /// Returns `None` if the server has closed the connection.
+    pub(super) fn next_reply(&mut self) -> Option<Value> {
+        let mut chunk = [0; 16 << 10];
+        loop {
+            if let Some((reply, length)) = decode(&self.received) {
+                self.received.drain(..length);
+                return Some(reply);
+            }
+            match self.stream.read(&mut chunk) {
+                Ok(0) => return None,
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
+                read => self.received.extend(&chunk[..read.unwrap()]),
+            }
+        }
+    }
+}
+
+pub(super) fn is_error(reply: &Value) -> bool {
+    reply.as_str().is_some_and(|text| matches!(text.as_bytes(), [b'-', b'A'..=b'Z', ..]))
+}
+
+#[track_caller]
+pub(super) fn assert_error(reply: &Value, text: &str) {
+    assert!(is_error(reply) && reply.to_string().contains(text), "no '{text}' in {:.200}", reply.to_string());
+}
+
+pub(super) fn encode(commands: &str) -> Vec<u8> {
+    let word = |word: &str| match word {
+        EMPTY => Vec::new(),
+        BINARY => b"\xff\0\r\n".to_vec(),
+        plain => plain.into(),
+    };
+    let command = |command: &str| {
+        let frame = Frame2::Array(command.split(' ').map(word).map(Frame2::BulkString).collect());
+        let mut bytes = vec![0; frame.encode_len(false)];
+        resp2::encode::encode(&mut bytes, &frame, false).unwrap();
+        bytes
+    };
+    commands.split("; ").map(command).collect::<Vec<_>>().concat()
+}
+
+fn decode(bytes: &[u8]) -> Option<(Value, usize)> {
+    match resp2::decode::decode(bytes) {
+        Ok(Some((Frame2::Null, length))) if bytes[0] == b'*' => Some(("*-1".into(), length)),
+        Ok(decoded) => decoded.map(|(frame, length)| (from_resp2(frame), length)),
+        Err(_) => resp3::decode::complete::decode(bytes).unwrap().map(|(frame, length)| (from_resp3(frame), length)),
+    }
+}
+
+fn text(mark: &str, bytes: Vec<u8>) -> Value {
+    let text = String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().escape_ascii().to_string());
+    format!("{mark}{text}").into()
+}
+
+fn from_resp2(frame: Frame2) -> Value {
+    match frame {
+        Frame2::SimpleString(bytes) => text("+", bytes),
+        Frame2::Error(message) => text("-", message.into()),
+        Frame2::Integer(number) => number.into(),
+        Frame2::BulkString(bytes) => text("", bytes),
+        Frame2::Array(items) => items.into_iter().map(from_resp2).collect(),
+        Frame2::Null => Value::Null,
+    }
+}
+
+fn from_resp3(frame: Frame3) -> Value {
+    let name = |frame| from_resp3(frame).as_str().unwrap().to_owned();
+    match frame {
+        Frame3::SimpleString { data, .. } => text("+", data),
+        Frame3::SimpleError { data, .. } => text("-", data.into()),
+        Frame3::Number { data, .. } => data.into(),
+        Frame3::BlobString { data, .. } => text("", data),
+        Frame3::VerbatimString { data, .. } => text("=", data),
+        Frame3::Array { data, .. } => data.into_iter().map(from_resp3).collect(),
+        Frame3::Set { data, .. } => json!({"~": data.into_iter().map(from_resp3).collect::<Value>()}),
+        Frame3::Map { data, .. } => data.into_iter().map(|(key, value)| (name(key), from_resp3(value))).collect(),
+        Frame3::Null => "_".into(),
+        other => panic!("no command has such a reply: {other:?}"),
+    }
+}

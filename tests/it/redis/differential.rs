@@ -1,0 +1,198 @@
+//! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
+
+use std::collections::BTreeSet;
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::RedisNode;
+use super::client::{Client, encode, is_error};
+use super::generator::Generator;
+use crate::support::random::Random;
+use crate::support::{PATIENCE, free_ports, skip, until};
+
+const EPISODES: usize = 200;
+const ROUNDS: usize = 20;
+
+struct Servers {
+    node: RedisNode,
+    redis: Child,
+    redis_port: u16,
+    _directory: TempDir,
+}
+
+impl Servers {
+    async fn start() -> Option<Self> {
+        let version = Command::new("redis-server").arg("--version").output();
+        if !version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0.")) {
+            skip("redis-server 7.0 is not installed");
+            return None;
+        }
+        let (node, directory, [port]) = (RedisNode::start(&[]).await, TempDir::new().unwrap(), free_ports());
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
+        let redis = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
+        let servers = Self { node, redis, redis_port: port, _directory: directory };
+        until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
+        Some(servers)
+    }
+
+    /// Connects to the node and to Redis, in this order.
+    fn clients(&self) -> [Client; 2] {
+        [self.node.port, self.redis_port].map(Client::connect)
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        let _ = self.redis.kill();
+        let _ = self.redis.wait();
+    }
+}
+
+fn name_of(command: &str) -> String {
+    command.split(' ').next().unwrap().to_lowercase()
+}
+
+/// Sorts an array in groups of so many elements.
+fn sorted(reply: &Value, group: usize) -> Value {
+    let Some(items) = reply.as_array() else { return reply.clone() };
+    json!(items.chunks(group).map(|group| json!(group).to_string()).collect::<BTreeSet<_>>())
+}
+
+/// Keeps only the types and the lengths of arrays.
+fn shape(reply: &Value) -> Value {
+    match reply {
+        Value::Array(items) => items.iter().map(shape).collect(),
+        Value::Object(pairs) => pairs.iter().map(|(name, value)| (name, shape(value))).collect(),
+        Value::String(text) if text != "_" => json!(text.starts_with('=')),
+        Value::Number(_) => json!(0),
+        null => null.clone(),
+    }
+}
+
+/// Removes from a reply what Redis does not promise.
+fn normalized(name: &str, reply: &Value) -> Value {
+    match name {
+        _ if is_error(reply) || reply == "+QUEUED" => reply.clone(),
+        "keys" | "hkeys" | "hvals" => json!([shape(reply), sorted(reply, 1)]),
+        "hgetall" => json!([shape(reply), sorted(reply, 2)]),
+        "scan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
+        "hscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
+        "hrandfield" | "randomkey" | "time" | "hello" | "command" | "info" => shape(reply),
+        "client" if reply.is_number() => shape(reply),
+        _ => reply.clone(),
+    }
+}
+
+fn agree(command: &str, ours: &Value, theirs: &Value) -> bool {
+    /// Only ends before this Unix second come from a time to live, and so depend on when the command ran.
+    const FIXED_ENDS: u64 = 9_000_000_000;
+    let name = name_of(command);
+    let per_second = if name.starts_with('p') { 1_000 } else { 1 };
+    match (ours.as_u64(), theirs.as_u64()) {
+        (Some(ours), Some(theirs))
+            if name.ends_with("ttl") || (name.ends_with("expiretime") && theirs / per_second < FIXED_ENDS) =>
+        {
+            ours.abs_diff(theirs) / per_second <= 4 * PATIENCE.as_secs()
+        }
+        _ => normalized(&name, ours) == normalized(&name, theirs),
+    }
+}
+
+/// Sends commands to both servers. Returns the names of those that succeeded, or the first difference.
+fn compare(clients: &mut [Client; 2], commands: &[String], is_inline: bool) -> Result<Vec<String>, String> {
+    let bytes = if is_inline { (commands.join("\r\n") + "\n").into() } else { encode(&commands.join("; ")) };
+    clients.iter_mut().for_each(|client| client.send(&bytes));
+    let (mut succeeded, mut queued) = (Vec::new(), Vec::new());
+    for command in commands {
+        let [ours, theirs] = clients.each_mut().map(Client::reply);
+        let pairs = match (ours.as_array(), theirs.as_array()) {
+            (Some(ours), Some(theirs)) if name_of(command) == "exec" && ours.len() == theirs.len() => {
+                queued.drain(..).zip(ours.iter().zip(theirs)).collect()
+            }
+            _ => vec![(command, (&ours, &theirs))],
+        };
+        if let Some((command, (ours, theirs))) = pairs.iter().find(|(it, (ours, theirs))| !agree(it, ours, theirs)) {
+            return Err(format!("{command}: the node says {ours}, Redis {theirs}; in {commands:?}"));
+        }
+        if theirs == "+QUEUED" {
+            queued.push(command);
+        } else if !is_error(&theirs) {
+            succeeded.push(name_of(command));
+        }
+    }
+    Ok(succeeded)
+}
+
+#[tokio::test]
+async fn random_commands_get_the_replies_of_redis() {
+    let Some(servers) = Servers::start().await else { return };
+    let mut generator = Generator::new(Random::seed("differential"));
+    let (mut succeeded, mut differences, mut sent) = (BTreeSet::new(), Vec::new(), 0);
+    for episode in 0..EPISODES {
+        let mut clients = servers.clients();
+        let mut rounds = vec![vec![format!("hello {}", 2 + episode % 2), "flushall".to_owned()]];
+        rounds.extend((0..ROUNDS).map(|_| generator.commands()));
+        rounds.push(vec!["quit".to_owned()]);
+        let outcome = rounds.iter().try_for_each(|commands| {
+            sent += commands.len();
+            compare(&mut clients, commands, episode % 3 == 0).map(|names| succeeded.extend(names))
+        });
+        differences.extend(outcome.err());
+    }
+    eprintln!("{sent} commands");
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
+    assert_eq!(succeeded, all);
+}
+
+#[tokio::test]
+async fn commands_have_the_arity_and_the_key_positions_of_redis() {
+    let Some(servers) = Servers::start().await else { return };
+    let [mut node, mut redis] = servers.clients();
+    let all = node.call("COMMAND");
+    assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
+    for ours in all.as_array().unwrap() {
+        let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
+        assert_eq!([0, 1, 3, 4, 5].map(|at| &ours[at]), [0, 1, 3, 4, 5].map(|at| &theirs[at]));
+    }
+}
+
+#[tokio::test]
+async fn unusual_bytes_get_the_replies_of_redis() {
+    let Some(servers) = Servers::start().await else { return };
+    let cases = [
+        "\r\n\n  \t PING \r\n*0\r\n*-1\r\n",
+        r#"ECHO "a b\t\x41\xzz\q\"\\""#,
+        r"ECHO 'it\'s \n'",
+        r#"ECHO a"b c""#,
+        r#"ECHO "a"b"#,
+        r#"ECHO "open"#,
+        "ECHO 'open",
+        "*x\r\n",
+        "*2147483648\r\n",
+        "*1\r\n*1\r\n",
+        "*1\r\n$-1\r\n",
+        "*1\r\n$04\r\nPING\r\n",
+        "*1\r\n$0\r\n\r\n",
+        "*2\r\n$4\r\na\r\nb\r\n$1\r\nc\r\n",
+        &format!("{0} {0} b", "long".repeat(50)),
+        "MULTI\nQUIT",
+        "HSET e '' ''\nHGETALL e\nHDEL e ''",
+        "SET a 1 PXAT 1\nGET a\nSET a 2\nGETEX a EXAT 1\nEXISTS a",
+        "INCRBYFLOAT f 0.1\nINCRBYFLOAT f 0.2\nINCRBYFLOAT f 10.2\nINCRBYFLOAT g 1e-20\nINCRBYFLOAT g 1e22",
+        "HSET h a 1\nHDEL h a\nWATCH h\nDEL h\nMULTI\nEXEC",
+    ];
+    let mut differences = Vec::new();
+    for case in cases {
+        let [ours, theirs] = servers.clients().map(|mut client| {
+            client.send(format!("{case}\r\nQUIT\r\n").as_bytes());
+            std::iter::from_fn(|| client.next_reply()).collect::<Vec<_>>()
+        });
+        differences.extend((ours != theirs).then_some((case, ours, theirs)));
+    }
+    assert_eq!(differences, []);
+}

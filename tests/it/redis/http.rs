@@ -1,0 +1,76 @@
+//! The same keys through both protocols.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::RedisNode;
+use super::client::{BINARY, assert_error};
+use crate::support::sse::Events;
+use crate::support::until;
+
+#[tokio::test]
+async fn each_protocol_reads_what_the_other_wrote() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    api.write(json!({"values": {"db3/a": "grüß"}, "base64": {"bytes": "/wA="}, "add": {"n": 5}, "ttl": 9_000})).await;
+    client.expect("SELECT 3; GET a; SELECT 0; GET bytes; INCR n", json!(["+OK", "grüß", "+OK", r"\xff\x00", 6]));
+    assert!((8_000..=9_000).contains(&client.call("TTL n").as_i64().unwrap()));
+    assert_eq!(api.write(json!({"add": {"n": 1}})).await.status, 200);
+    assert_eq!(client.call("GET n"), "7");
+
+    client.call(&format!("HSET h a 1 b {BINARY} c 3; HDEL h c; SELECT 15; SET s ann EXAT 4102444800; SELECT 0"));
+    let answer = api.get("/keys/db15/s").await;
+    assert_eq!((&*answer.body, answer.header("causeway-expires")), ("ann", Some("2100-01-01T00:00:00.000Z")));
+    let map = api.request(Method::GET, "/keys/h").send().await.unwrap();
+    assert_eq!(map.headers()["content-type"], "application/msgpack");
+    assert_eq!(map.bytes().await.unwrap(), b"\x82\xa1a\xa11\xa1b\xc4\x04\xff\0\r\n"[..]);
+
+    client.call("HDEL h a b; PEXPIRE bytes 1");
+    until(async || api.read("bytes").await.is_none().then_some(()), async || "it does not expire".into()).await;
+    client.expect("GET bytes; KEYS *", json!([null, ["n"]]));
+    assert_eq!(api.read("h").await, None);
+    assert_eq!(api.get("/keys?prefix=h").await.json()["keys"], json!([]));
+}
+
+#[tokio::test]
+async fn http_shows_an_end_that_is_beyond_its_own_limit() {
+    let node = RedisNode::start(&[]).await;
+    node.client().expect("SET a 1 PXAT 9223372036854775807; PEXPIRETIME a", json!(["+OK", i64::MAX]));
+    for path in ["/keys/a", "/read?key=a&resolve=all", "/keys?values=true", "/fingerprint", "/status"] {
+        assert_eq!(node.process.api.get(path).await.status, 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_is_one_event_and_a_renewal_is_none() {
+    let node = RedisNode::start(&[]).await;
+    let mut events = Events::open(node.process.api.request(Method::GET, "/watch")).await.unwrap().unwrap();
+    let mut client = node.client();
+    let mut next_change = async || {
+        while let Some(event) = events.next().await.unwrap() {
+            if event.name == "change" {
+                let brief = |entry: &Value| json!([entry["key"], entry["value"], entry["base64"]]);
+                return event.json()["entries"].as_array().unwrap().iter().map(brief).collect::<Value>();
+            }
+        }
+        panic!("the watch ended")
+    };
+    for command in ["MULTI", "SET a 1", "APPEND a 2", "HSET h f v", "INCR n", "INCRBY n 4", "EXEC"] {
+        client.call(command);
+    }
+    assert_eq!(next_change().await, json!([["a", "12", null], ["h", null, "gaFmoXY="], ["n", "5", null]]));
+    client.call("SET a 12 EX 9000; EXPIRE h 9000");
+    client.call("MULTI; HDEL h f; DEL n; INCR n; EXEC");
+    assert_eq!(next_change().await, json!([["h", null, null], ["n", "1", null]]));
+}
+
+#[tokio::test]
+async fn the_body_of_an_http_request_is_not_run() {
+    let node = RedisNode::start(&[]).await;
+    for method in ["POST", "PUT", "GET"] {
+        let mut client = node.client();
+        client.send(format!("{method} / HTTP/1.1\r\nHost: localhost\r\n\r\nSET a 1\r\n").as_bytes());
+        assert_error(&std::iter::from_fn(|| client.next_reply()).last().unwrap(), "not HTTP");
+    }
+    assert_eq!(node.client().call("DBSIZE"), 0);
+}

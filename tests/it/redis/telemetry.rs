@@ -1,0 +1,46 @@
+//! Metrics and spans.
+
+use super::client::Client;
+use super::{RedisNode, cluster};
+use crate::otlp::{Collector, WHOLE};
+use crate::support::PATIENCE;
+use crate::support::api::reading;
+
+#[tokio::test]
+async fn commands_and_errors_are_counted_without_words_of_clients() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    for commands in ["SET private 1", "GET private", "MULTI; SET private 2; HLEN private; EXEC", "private"] {
+        client.pipeline(commands);
+    }
+    let shown = node.process.api.get("/metrics").await.body;
+    for (series, count) in [
+        (r#"causeway_redis_commands_total{command="set"}"#, 2.0),
+        (r#"causeway_redis_commands_total{command="exec"}"#, 1.0),
+        (r#"causeway_redis_errors_total{code="WRONGTYPE"}"#, 1.0),
+        (r#"causeway_redis_errors_total{code="ERR"}"#, 1.0),
+        (r#"causeway_redis_request_duration_seconds_count{command="get"}"#, 1.0),
+        ("causeway_write_duration_seconds_count", 2.0),
+    ] {
+        assert_eq!(reading(&shown, series), Some(count), "{series}");
+    }
+    assert!(!shown.contains("private"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trace_of_a_set_during_a_partition_reaches_all_nodes() {
+    let collector = Collector::bind("127.0.0.1:0").await;
+    let settings = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let (cluster, ports) = cluster(&settings).await;
+    cluster.cut_off(0);
+    let mut client = Client::connect(ports[0]);
+    client.expect_error("GET db1/private", "SELECT 1");
+    client.call("SET private-key private-value");
+    let set = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == "SET").cloned()).await;
+    assert_eq!((&*set.service, &*set.attributes["db.system.name"]), ("node0", "redis"));
+    assert!(set.attributes.contains_key("causeway.dot") && !set.is_error && collector.named("GET")[0].is_error);
+    assert!(collector.named("apply").is_empty());
+    cluster.heal();
+    collector.until_trace_has(PATIENCE, &set.trace_id, &WHOLE[1..]).await;
+    assert!(!format!("{:?}", collector.spans()).contains("private"));
+}
