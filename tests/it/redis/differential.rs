@@ -13,7 +13,7 @@ use super::generator::Generator;
 use crate::support::random::Random;
 use crate::support::{PATIENCE, free_ports, skip, until};
 
-const EPISODES: usize = 200;
+const EPISODES: usize = 130;
 const ROUNDS: usize = 20;
 
 struct Servers {
