@@ -18,6 +18,8 @@ use crate::systems::causeway::{self, Launch, Node};
 pub struct Options {
     /// Whether to use tiny sizes, which only check that everything works.
     pub smoke: bool,
+    /// Parts of the names of the cases in which systems are compared; empty for all.
+    pub cases: Vec<String>,
     /// How often each system is measured.
     pub rounds: usize,
     /// The length of one measurement.
@@ -56,6 +58,10 @@ impl Bench {
         let directory = self.work.path().join(self.directories.to_string());
         std::fs::create_dir(&directory)?;
         Ok(directory)
+    }
+
+    pub fn wants(&self, case: &str) -> bool {
+        self.options.cases.is_empty() || self.options.cases.iter().any(|part| case.contains(part))
     }
 
     /// The length of one measurement.

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::bench::Bench;
 use crate::load::{Amount, Outcome, Pace, Workload, run};
-use crate::process::{cpu_seconds, own_cpu_seconds};
+use crate::process::{Usage, own_cpu_seconds, until_idle};
 use crate::report::Row;
 
 pub struct Contender {
@@ -25,11 +25,15 @@ impl Contender {
 pub fn side_by_side(bench: &mut Bench, case: &str, connections: usize, contenders: &[Contender]) -> Result<Vec<u64>> {
     let mut rows: Vec<Row> = contenders.iter().map(|contender| Row::new(&contender.name)).collect();
     let mut answered = vec![0; contenders.len()];
+    if !bench.wants(case) {
+        return Ok(answered);
+    }
     for _ in 0..bench.options.rounds {
         for ((contender, row), answered) in contenders.iter().zip(&mut rows).zip(&mut answered) {
             let warm_up = run(&contender.workload, connections, Pace::Closed, Amount::Time(bench.slice() / 10))?;
             let measured = measure(contender, connections, Pace::Closed, Amount::Time(bench.slice()), row)?;
             *answered += warm_up.requests + measured.requests;
+            settle(bench, &contender.processes)?;
         }
     }
     bench.report.compare(case, rows);
@@ -44,14 +48,25 @@ pub fn measure(
     amount: Amount,
     row: &mut Row,
 ) -> Result<Outcome> {
-    let (cpu, own) = (cpu_seconds(&contender.processes)?, own_cpu_seconds()?);
+    let (before, own) = (Usage::of(&contender.processes)?, own_cpu_seconds()?);
     let outcome = run(&contender.workload, connections, pace, amount)?;
     let per_request = 1e6 / outcome.requests as f64;
-    let cpu = (cpu_seconds(&contender.processes)? - cpu) * per_request;
+
     row.add("ops/s", outcome.per_second());
     row.add("p50 ms", outcome.latency_ms(0.5));
     row.add("p99 ms", outcome.latency_ms(0.99));
-    row.add("CPU µs/op", cpu);
+    add_usage(row, before, Usage::of(&contender.processes)?, outcome.requests);
     row.add("load's CPU µs/op", (own_cpu_seconds()? - own) * per_request);
     Ok(outcome)
+}
+
+pub fn add_usage(row: &mut Row, before: Usage, after: Usage, requests: u64) {
+    let requests = requests as f64;
+    row.add("CPU µs/op", (after.cpu_seconds - before.cpu_seconds) * 1e6 / requests);
+    row.add("disk B/op", (after.written_bytes - before.written_bytes) as f64 / requests);
+}
+
+/// Waits for a system's background work, which would slow down the next system.
+pub fn settle(bench: &Bench, processes: &[u32]) -> Result<()> {
+    if bench.options.smoke { Ok(()) } else { until_idle(processes) }
 }

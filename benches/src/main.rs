@@ -23,6 +23,9 @@ struct Arguments {
     /// Runs everything with tiny sizes: checks the answers, measures nothing useful.
     #[arg(long)]
     smoke: bool,
+    /// Compares systems only in the cases whose name contains one of these texts.
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<String>,
     /// How often to measure each system.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -138,6 +141,7 @@ fn server() -> Result<PathBuf> {
 fn measure(arguments: Arguments) -> Result<()> {
     let options = Options {
         smoke: arguments.smoke,
+        cases: arguments.cases,
         rounds: if arguments.smoke { 1 } else { arguments.rounds },
         seconds: if arguments.smoke { 0.1 } else { arguments.seconds },
         ops: if arguments.smoke { 2_000 } else { arguments.ops },

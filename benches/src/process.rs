@@ -143,14 +143,39 @@ pub fn cpu_seconds(processes: &[u32]) -> Result<f64> {
     processes.iter().map(|id| cpu_seconds_of(&id.to_string())).sum()
 }
 
+/// What processes have used so far.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    pub cpu_seconds: f64,
+    /// The bytes that they sent to the disk, in whole pages.
+    pub written_bytes: u64,
+}
+
+impl Usage {
+    pub fn of(processes: &[u32]) -> Result<Self> {
+        let written = |process: &u32| -> Result<u64> {
+            let io = fs::read_to_string(format!("/proc/{process}/io"))?;
+            Ok(io
+                .lines()
+                .find_map(|line| line.strip_prefix("write_bytes: "))
+                .context("/proc/PID/io lacks a field")?
+                .parse()?)
+        };
+        Ok(Self {
+            cpu_seconds: cpu_seconds(processes)?,
+            written_bytes: processes.iter().map(written).sum::<Result<_>>()?,
+        })
+    }
+}
+
 /// Waits until processes are idle, for example until a node has merged its tables.
 pub fn until_idle(processes: &[u32]) -> Result<()> {
-    const LOOK: Duration = Duration::from_millis(500);
+    const LOOK: Duration = Duration::from_millis(150);
     let began = Instant::now();
     loop {
         let before = cpu_seconds(processes)?;
         std::thread::sleep(LOOK);
-        if cpu_seconds(processes)? - before < 0.05 * LOOK.as_secs_f64() {
+        if cpu_seconds(processes)? - before < 0.1 * LOOK.as_secs_f64() {
             return Ok(());
         }
         ensure!(began.elapsed() < PATIENCE, "the processes {processes:?} don't come to rest");

@@ -1,4 +1,4 @@
-//! Durable writes, compared with a server that only parses, one that parses and syncs, Redis, and etcd.
+//! Durable writes, compared with a server that only parses, one that parses and syncs, Redis, Valkey and etcd.
 
 use anyhow::{Result, ensure};
 
@@ -16,7 +16,7 @@ pub(super) struct Field {
     pub(super) node: Node,
     parse: System,
     pub(super) durable: System,
-    redis: Option<System>,
+    redis: Vec<System>,
     etcd: Option<System>,
 }
 
@@ -33,7 +33,7 @@ impl Field {
             node,
             parse: reference::start(&directory, Effort::Parse, &read, &write)?,
             durable: reference::start(&directory, durable, &read, &write)?,
-            redis: redis::start(&directory, shape)?,
+            redis: redis::start_all(&directory, shape)?,
             etcd: etcd::start(&directory, 1)?,
         })
     }
@@ -46,9 +46,9 @@ impl Field {
             Contender::new("durable", self.durable.ids(), http(&self.durable.ports)),
             Contender::new("parse", self.parse.ids(), http(&self.parse.ports)),
         ];
-        if let Some(redis) = &self.redis {
+        for redis in &self.redis {
             let request = redis::write(self.shape, keys, choice.clone());
-            contenders.push(Contender::new("redis", redis.ids(), redis::workload(redis.ports[0], vec![request])));
+            contenders.push(Contender::new(redis.name, redis.ids(), redis::workload(redis.ports[0], vec![request])));
         }
         if let Some(etcd) = &self.etcd {
             let load = etcd::writes(&etcd.ports, self.shape, keys, choice.clone());
@@ -114,12 +114,12 @@ pub(super) fn mixed(bench: &mut Bench) -> Result<()> {
         Contender::new("causeway", vec![field.node.process.id()], http(&[field.node.port])),
         Contender::new("durable", field.durable.ids(), http(&field.durable.ports)),
     ];
-    if let Some(redis) = &field.redis {
+    for redis in &field.redis {
         let mut requests = vec![redis::read(shape, keys.clone()), redis::write(shape, 1, keys.clone())];
         (requests[0].share, requests[1].share) = (95, 5);
-        contenders.push(Contender::new("redis", redis.ids(), redis::workload(redis.ports[0], requests)));
+        contenders.push(Contender::new(redis.name, redis.ids(), redis::workload(redis.ports[0], requests)));
     }
     let reads = field.measure(bench, "all keys alike", CLIENTS, &contenders)?;
-    ensure!(reads > 0, "nothing was read");
+    ensure!(reads > 0 || !bench.wants("all keys alike"), "nothing was read");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Redis, configured to sync every write before it answers.
+//! Redis and Valkey, configured to sync every write before they answer. They never rewrite their log.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,19 +9,23 @@ use super::{Shape, System, installed};
 use crate::load::{Amount, Keys, Pace, Protocol, Request, Right, Template, Workload, run};
 use crate::process::{Process, free_ports};
 
-/// Starts Redis with these keys, if it is installed.
-pub fn start(directory: &Path, shape: Shape) -> Result<Option<System>> {
-    let Some(program) = installed("redis-server") else { return Ok(None) };
+/// Starts those of Redis and Valkey that are installed, with these keys.
+pub fn start_all(directory: &Path, shape: Shape) -> Result<Vec<System>> {
+    let found = ["redis", "valkey"].into_iter().filter_map(|name| Some((name, installed(&format!("{name}-server"))?)));
+    found.map(|(name, program)| start(name, &program, &directory.join(name), shape)).collect()
+}
+
+fn start(name: &'static str, program: &Path, directory: &Path, shape: Shape) -> Result<System> {
     let port = free_ports(1)?[0];
     let mut command = Command::new(program);
     command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
-    let mut process = Process::start("redis", directory, &command)?;
+    let mut process = Process::start(name, directory, &command)?;
     process.until("ready", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok())?;
     let keys = shape.keys_a_request();
     let fill = workload(port, vec![write(shape, keys, Keys::fresh(0))]);
     run(&fill, 8, Pace::Closed, Amount::Requests(shape.keys.div_ceil(keys as u64)))?;
-    Ok(Some(System { name: "redis", processes: vec![process], ports: vec![port] }))
+    Ok(System { name, processes: vec![process], ports: vec![port] })
 }
 
 /// A load of one or several kinds of requests.

@@ -1,0 +1,79 @@
+//! The Redis protocol, compared with Redis and Valkey. The load generator is `redis-benchmark`.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::bench::Bench;
+use crate::comparison::{add_usage, settle};
+use crate::process::{Usage, free_ports};
+use crate::report::Row;
+use crate::systems::causeway::Launch;
+use crate::systems::{Shape, System, installed, redis};
+
+const GENERATOR: &str = "redis-benchmark";
+/// The generator takes a number of requests and no time. A measurement has about so many a second without a pipeline.
+const REQUESTS_PER_SECOND: f64 = 50_000.0;
+
+#[derive(Clone, Copy)]
+struct RespLoad {
+    command: &'static str,
+    keys: u64,
+    pipeline: u64,
+    requests: u64,
+}
+
+pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+    if installed(GENERATOR).is_none() {
+        return Ok(());
+    }
+    let (directory, port) = (bench.directory()?, free_ports(1)?[0]);
+    let launch = Launch::alone(&directory)?.with("CAUSEWAY_REDIS_LISTEN", &format!("127.0.0.1:{port}"));
+    let node = launch.start(&bench.options.binary)?;
+    let mut systems = vec![System { name: "causeway", processes: vec![node.process], ports: vec![port] }];
+    systems.extend(redis::start_all(&directory, Shape::of(100))?);
+    for keys in [1, bench.size(100_000, 100)] {
+        for command in ["SET", "GET"] {
+            // Reaches all but 0.1 % of the keys.
+            let warm_up = RespLoad { command, keys, pipeline: 16, requests: 7 * keys };
+            systems.iter().try_for_each(|system| measure(system, warm_up, &mut Row::default()))?;
+            for (pipeline, speed_up) in [(1, 1.0), (16, 8.0)] {
+                let requests = (REQUESTS_PER_SECOND * speed_up * bench.options.seconds) as u64;
+                compare(bench, &systems, RespLoad { command, keys, pipeline, requests })?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn compare(bench: &mut Bench, systems: &[System], load: RespLoad) -> Result<()> {
+    let case = format!("{} of {} keys in pipelines of {}", load.command, load.keys, load.pipeline);
+    if !bench.wants(&case) {
+        return Ok(());
+    }
+    let mut rows: Vec<Row> = systems.iter().map(|system| Row::new(system.name)).collect();
+    for _ in 0..bench.options.rounds {
+        for (system, row) in systems.iter().zip(&mut rows) {
+            measure(system, load, row)?;
+            settle(bench, &system.ids())?;
+        }
+    }
+    bench.report.compare(&case, rows);
+    Ok(())
+}
+
+fn measure(system: &System, RespLoad { command, keys, pipeline, requests }: RespLoad, row: &mut Row) -> Result<()> {
+    let line = format!("-p {} -c 64 -d 64 -t {command} -r {keys} -P {pipeline} -n {requests} --csv", system.ports[0]);
+    let before = Usage::of(&system.ids())?;
+    let output = Command::new(GENERATOR).args(line.split(' ')).output()?;
+    // The generator ends at the first error reply.
+    ensure!(output.status.success(), "{GENERATOR} {line}: {}", String::from_utf8_lossy(&output.stderr));
+    let table = String::from_utf8(output.stdout)?.replace('"', "");
+    let (names, values) = table.trim().split_once('\n').context("no result")?;
+    for (metric, column) in [("ops/s", "rps"), ("p50 ms", "p50_latency_ms"), ("p99 ms", "p99_latency_ms")] {
+        let (_, value) = names.split(',').zip(values.split(',')).find(|(name, _)| *name == column).context(column)?;
+        row.add(metric, value.parse()?);
+    }
+    add_usage(row, before, Usage::of(&system.ids())?, requests);
+    Ok(())
+}
