@@ -50,6 +50,9 @@ struct ListedKeyView {
     /// Whether the value is the sum of a counter; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
+    /// Whether the value is a map in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    map: bool,
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
@@ -127,7 +130,8 @@ fn page(
         let EncodedValue { text, base64 } = encoding.map(|encoding| encoding.encode(&shown.value)).unwrap_or_default();
         let expires_at = encoding.and(shown.expiry.end()).map(view::time);
         let counter = encoding.and(shown.value.counter()).is_some();
-        keys.push(ListedKeyView { key, siblings: siblings.len(), value: text, base64, expires_at, counter });
+        let map = encoding.and(shown.value.map()).is_some();
+        keys.push(ListedKeyView { key, siblings: siblings.len(), value: text, base64, expires_at, counter, map });
     }
     Ok(KeysPage { keys, context: state.tokens.of(snapshot.vector()).text.clone(), next })
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, shown, wrong_arity};
+use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{Reply, check_size};
 
@@ -82,6 +82,11 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
         // A client finds a setting under its own spelling.
         Some((if pattern.eq_ignore_ascii_case(name.as_bytes()) { pattern } else { name.as_bytes() }, value))
     })))
+}
+
+/// `valkey-cli` goes on after this error, and after no other.
+pub(super) fn readonly(_: &mut Call) -> Result<Reply> {
+    Err(error("This instance has cluster support disabled"))
 }
 
 pub(super) fn time(call: &mut Call) -> Result<Reply> {

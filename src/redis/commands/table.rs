@@ -110,5 +110,6 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         "Returns the settings of a Redis that behaves like the node"),
     command(Server, "command", -1, Token, server::command, "[COUNT|LIST|INFO [name ...]|DOCS [name ...]]",
         "Describes the commands"),
+    command(Server, "readonly", 1, Token, server::readonly, "", "Tells tools that this is no Redis Cluster"),
     command(Server, "time", 1, Token, server::time, "", "Returns cluster time"),
 ];

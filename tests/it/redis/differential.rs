@@ -146,7 +146,8 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    assert_eq!(succeeded, all);
+    // Redis refuses this one, too.
+    assert_eq!(Vec::from_iter(all.difference(&succeeded)), ["readonly"]);
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ const FORMS: &str = "
     hget|hexists|hstrlen K F, hmget K F [F], hdel K F [F], hgetall|hkeys|hvals|hlen K, hincrby K F N,
     hrandfield K, hrandfield K 0|1|9|-3|x|-9223372036854775808 [withvalues], hscan K 0|0|x [match+P|count+N|type+hash],
     scan 0|0|x count 999 [match+P|type+string|type+hash|type+list|count+0|count+x], keys P,
-    dbsize|randomkey|time|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
+    dbsize|randomkey|time|readonly|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
     wait+0+0|wait+x+0|wait+0+-1|wait+0+x|auth+default+x|nothing+a+b";
 
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.

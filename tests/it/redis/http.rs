@@ -25,6 +25,8 @@ async fn each_protocol_reads_what_the_other_wrote() {
     assert_eq!(map.headers()["content-type"], "application/msgpack");
     assert_eq!(map.bytes().await.unwrap(), b"\x82\xa1a\xa11\xa1b\xc4\x04\xff\0\r\n"[..]);
 
+    assert_eq!(api.get("/keys?prefix=h&values=true").await.json()["keys"][0]["map"], true);
+
     client.call("HDEL h a b; PEXPIRE bytes 1");
     until(async || api.read("bytes").await.is_none().then_some(()), async || "it does not expire".into()).await;
     client.expect("GET bytes; KEYS *", json!([null, ["n"]]));
