@@ -46,7 +46,7 @@ impl<S: Read + Write> Client<S> {
 
     /// Sends commands that must succeed, and returns the last reply.
     #[track_caller]
-    pub(super) fn call(&mut self, commands: &str) -> Value {
+    pub(crate) fn call(&mut self, commands: &str) -> Value {
         let mut replies = self.pipeline(commands);
         assert!(!replies.iter().any(is_error), "{commands:.200}: {replies:?}");
         replies.pop().unwrap()

@@ -1,9 +1,10 @@
-//! Bytes, counters and expiries in every view, and wrong clocks.
+//! Bytes, counters, maps and expiries in every view, and wrong clocks.
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::driver::Browser;
+use crate::redis::client::Client;
 use crate::support::api::send;
 use crate::support::cluster::Cluster;
 
@@ -54,6 +55,19 @@ async fn settling_keeps_bytes_and_their_expiry() {
     let held = cluster.api(0).get("/keys/avatar?resolve=all&values=base64").await.json();
     let held: Vec<_> = held["siblings"].as_array().unwrap().iter().map(|sibling| &sibling["base64"]).collect();
     assert_eq!(held, [BASE64]);
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_is_labelled_and_followed() {
+    let Some(browser) = Browser::start().await else { return };
+    let (cluster, ports) = crate::redis::cluster(&[]).await;
+    Client::connect(ports[0]).call("HSET cart a 1");
+    browser.open(&cluster.nodes[0], "/#/keys?key=cart").await;
+    browser.until(".held", "5 bytes, a map (Redis hash)").await;
+    browser.until(".notice", "Saving replaces the map.").await;
+    Client::connect(ports[1]).call("HSET cart b 2");
+    browser.until(".held", "9 bytes, a map (Redis hash)").await;
     browser.assert_no_errors().await;
 }
 
