@@ -78,7 +78,9 @@ async fn the_status_shows_every_node_and_every_way() {
     let all_up = async || {
         let text = status();
         let ways = rows(&text, "FROM");
-        (ways.len() == 6 && ways.iter().all(|way| way[2] == "up")).then_some(text)
+        // A node's report may be from just before the write.
+        let is_current = rows(&text, "NODE").iter().all(|node| node[3] == "1");
+        (is_current && ways.len() == 6 && ways.iter().all(|way| way[2] == "up")).then_some(text)
     };
     let text = until(all_up, async || status()).await;
     assert!(text.starts_with("cluster 'causeway' as node 2 knows it, 20"), "{text}");
