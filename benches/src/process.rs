@@ -147,7 +147,7 @@ pub fn cpu_seconds(processes: &[u32]) -> Result<f64> {
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub cpu_seconds: f64,
-    /// The bytes that they sent to the disk, in whole pages.
+    /// The bytes of the page cache that they made dirty.
     pub written_bytes: u64,
 }
 
