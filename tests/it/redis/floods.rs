@@ -28,9 +28,13 @@ struct Flood {
 
 impl Flood {
     async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    async fn start_with(settings: &[(&str, &str)]) -> Self {
         let _turn = TURN.lock().await;
         causeway::listen::raise_open_files();
-        let node = RedisNode::start(&[]).await;
+        let node = RedisNode::start(settings).await;
         node.client().call(&format!("MSET large {} medium {}", "v".repeat(MIB), "v".repeat(1_000)));
         Self { node, _turn }
     }
@@ -159,7 +163,8 @@ async fn announced_lengths_take_no_memory() {
 #[tokio::test]
 async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
     const FIELDS: usize = 1_500_000;
-    Flood::start().await.run("many arguments", 48 * MIB, |port| {
+    // By default the allocator keeps freed buffers for a while, which adds 10 to 35 MiB here, depending on timing.
+    Flood::start_with(&[("MIMALLOC_PURGE_DELAY", "0")]).await.run("many arguments", 48 * MIB, |port| {
         let mut client = Client::connect(port);
         client.call("HSET h f v");
         for (name, is_refused) in [("HMGET", true), ("HDEL", false)] {
