@@ -15,7 +15,7 @@ const MIB: usize = 1 << 20;
 /// The defaults of `CAUSEWAY_MAX_BODIES_BYTES` and `CAUSEWAY_MAX_ANSWERS_BYTES`.
 const BUDGETS: usize = (96 + 64) * MIB;
 const CONNECTION_BYTES: usize = 128 << 10;
-const IDLE_CONNECTION_BYTES: usize = 8 << 10;
+const IDLE_CONNECTION_BYTES: usize = 12 << 10;
 const PROBES: usize = 100;
 
 /// The floods share this process's open files, and would disturb each other's figures.
