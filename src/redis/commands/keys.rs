@@ -37,7 +37,7 @@ pub(super) fn renamenx(call: &mut Call) -> Result<Reply> {
 fn rename_key(call: &mut Call, may_replace: bool) -> Result<bool> {
     let (from, to) = (call.key()?, call.key()?);
     call.keys.get(&from)?.ok_or(error("no such key"))?;
-    Ok(from != to && copy_key(call, &from, &to, may_replace)? && call.keys.delete(&from)?)
+    Ok(from != to && move_key(call, &from, &to, may_replace)?)
 }
 
 pub(super) fn copy(call: &mut Call) -> Result<Reply> {
@@ -57,7 +57,16 @@ pub(super) fn copy(call: &mut Call) -> Result<Reply> {
 pub(super) fn move_to(call: &mut Call) -> Result<Reply> {
     let (name, database) = (call.bytes()?, call.database()?);
     let (from, to) = (call.key_in(call.session.database, name)?, call.key_in(database, name)?);
-    Ok((copy_key(call, &from, &to, false)? && call.keys.delete(&from)?).into())
+    move_key(call, &from, &to, false).map(Reply::from)
+}
+
+/// Returns whether the key was moved.
+fn move_key(call: &mut Call, from: &str, to: &str, may_replace: bool) -> Result<bool> {
+    let is_copied = copy_key(call, from, to, may_replace)?;
+    if is_copied {
+        call.keys.remove(from)?;
+    }
+    Ok(is_copied)
 }
 
 /// Returns whether the key was copied.
