@@ -21,7 +21,7 @@ use crate::replica::{Change, Key, TraceContext};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);
-/// Reading the clock after each step would cost a tenth of a `GET`.
+/// Short batches never read the clock.
 const STEPS_PER_CLOCK_READING: usize = 8;
 
 pub(super) struct CommandBatch {
