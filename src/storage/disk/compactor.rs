@@ -16,6 +16,7 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo};
 
 use super::engine::engine_error;
 use super::read_versions::ReadVersions;
+use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
 
@@ -66,10 +67,17 @@ struct CompactorState {
     /// Tombstones that the last full compaction could not drop, because a snapshot was older.
     kept_tombstones: u64,
     failure: Option<String>,
-    /// The sequence numbers and positions of the checkpoints in sealed write buffers.
-    waiting: VecDeque<(SeqNo, u64)>,
+    /// The oldest first.
+    sealed: VecDeque<SealedBuffer>,
     /// The position of the last checkpoint that was flushed.
     flushed_position: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct SealedBuffer {
+    pub(super) buffer: Arc<WriteBuffer>,
+    /// The position of its checkpoint, if it has one.
+    pub(super) position: Option<u64>,
 }
 
 impl Compactor {
@@ -86,10 +94,9 @@ impl Compactor {
         Ok(compactor)
     }
 
-    /// Wakes the flush thread, after a write buffer was sealed.
-    pub(super) fn flush(&self) {
-        // A thread that found no work holds the lock until it waits. Without this, it could miss the call.
-        drop(self.shared.lock());
+    /// Hands a buffer to the flush thread.
+    pub(super) fn flush(&self, sealed: SealedBuffer) {
+        self.shared.lock().sealed.push_back(sealed);
         self.shared.changed.notify_all();
     }
 
@@ -98,20 +105,16 @@ impl Compactor {
         self.shared.lock().flushed_position = position;
     }
 
-    /// Notes that the next sealed write buffer will have a checkpoint of that position.
-    pub(super) fn expect_checkpoint(&self, seqno: SeqNo, position: u64) {
-        self.shared.lock().waiting.push_back((seqno, position));
-    }
-
     /// The positions of the last flushed checkpoint and the last sealed one.
     pub(super) fn checkpoints(&self) -> (u64, u64) {
         let state = self.shared.lock();
-        (state.flushed_position, state.waiting.back().map_or(state.flushed_position, |(_, position)| *position))
+        let sealed = state.sealed.iter().rev().find_map(|sealed| sealed.position);
+        (state.flushed_position, sealed.unwrap_or(state.flushed_position))
     }
 
-    /// Whether a full compaction is due, counting `buffered` tombstones that are not in a table yet.
-    pub(super) fn needs_full_compaction(&self, buffered: u64) -> bool {
-        self.shared.needs_full_compaction(buffered)
+    /// Whether a full compaction would be due after the flush of a buffer.
+    pub(super) fn needs_full_compaction(&self, buffer: &WriteBuffer) -> bool {
+        self.shared.needs_full_compaction(buffer)
     }
 
     pub(super) fn full_compactions(&self) -> u64 {
@@ -120,14 +123,14 @@ impl Compactor {
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be.
     pub(super) fn wait_for_flush(&self) -> Result<(), StorageError> {
-        self.wait_until(|tree, state| tree.sealed_memtable_count() == 0 && state.waiting.is_empty())
+        self.wait_until(|_, state| state.sealed.is_empty())
     }
 
     /// Waits until there is room for a write. Fails if there never will be.
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = state.is_stuck || tree.l0_run_count() < MAX_L0_RUNS;
-            has_room && tree.sealed_memtable_count() < MAX_SEALED_BUFFERS
+            has_room && state.sealed.len() < MAX_SEALED_BUFFERS
         })
     }
 
@@ -165,17 +168,17 @@ impl Drop for Compactor {
 
 impl CompactorShared {
     fn flush(&self) {
-        while self.wait(|_| self.tree.sealed_memtable_count() > 0) {
-            let flushed = self.attempt("write a table", || {
-                let lock = self.tree.get_flush_lock();
-                self.tree.flush(&lock, self.versions.watermark())
+        while self.wait(|state| !state.sealed.is_empty()) {
+            let SealedBuffer { buffer, position } = self.lock().sealed[0].clone();
+            let flushed = self.attempt("write a table", move || {
+                let Some((tables, _)) = self.tree.flush_to_tables(buffer.for_table().map(Ok))? else { return Ok(()) };
+                self.tree.register_tables(&tables, None, None, &[], self.versions.watermark())
             });
             if flushed {
-                let highest = self.tree.get_highest_persisted_seqno();
+                self.versions.remove_oldest_buffer();
                 let mut state = self.lock();
-                while let Some((_, position)) = state.waiting.pop_front_if(|(seqno, _)| Some(*seqno) <= highest) {
-                    state.flushed_position = position;
-                }
+                state.sealed.pop_front();
+                state.flushed_position = position.unwrap_or(state.flushed_position);
                 state.may_compact = true;
                 if state.is_stuck && self.tree.l0_run_count() >= MAX_L0_RUNS_AFTER_DAMAGE {
                     state.failure = Some("a table is damaged, and too many tables wait for compaction".to_owned());
@@ -193,7 +196,7 @@ impl CompactorShared {
             // The engine does not say whether it compacted anything.
             if compacted && self.shape() != before {
                 self.lock().may_compact = true;
-            } else if compacted && self.needs_full_compaction(0) {
+            } else if compacted && self.needs_full_compaction(&WriteBuffer::default()) {
                 self.compact_with(|watermark| self.tree.major_compact(TABLE_BYTES, watermark));
                 let mut state = self.lock();
                 state.full_compactions += 1;
@@ -217,10 +220,11 @@ impl CompactorShared {
         })
     }
 
-    fn needs_full_compaction(&self, buffered: u64) -> bool {
-        let tombstones = (buffered + self.tree.tombstone_count()).saturating_sub(self.lock().kept_tombstones);
+    fn needs_full_compaction(&self, buffer: &WriteBuffer) -> bool {
+        let tombstones = buffer.tombstone_count() + self.tree.tombstone_count();
+        let tombstones = tombstones.saturating_sub(self.lock().kept_tombstones);
         tombstones >= MIN_TOMBSTONES
-            && tombstones * RECORDS_PER_TOMBSTONE >= self.tree.approximate_len() as u64
+            && tombstones * RECORDS_PER_TOMBSTONE >= (self.tree.approximate_len() + buffer.record_count()) as u64
             && self.tree.disk_space() <= MAX_FULL_COMPACTION_BYTES
     }
 

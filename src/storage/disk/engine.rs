@@ -4,12 +4,13 @@
 //! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
 //! checkpoint names that commit.
 
+use std::cmp::Ordering;
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use itertools::{EitherOrBoth, Itertools};
 use lsm_tree::config::{
     BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
     RestartIntervalPolicy,
@@ -19,10 +20,11 @@ use lsm_tree::{
 };
 
 use super::DiskOptions;
-use super::compactor::Compactor;
+use super::compactor::{Compactor, SealedBuffer};
 use super::directory::LockedDirectory;
 use super::indexes::IndexChanges;
 use super::read_versions::{ReadVersion, ReadVersions};
+use super::write_buffer::{BufferedValue, WriteBuffer};
 use super::{record, tables};
 use crate::causality::Ancestry;
 use crate::format;
@@ -40,8 +42,6 @@ pub(super) struct Engine {
     seqno: SequenceNumberCounter,
     versions: ReadVersions,
     write_buffer_bytes: u64,
-    /// The number of tombstones in the write buffer.
-    tombstones: AtomicU64,
     damage: DamageTracker,
     /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
     pub(super) directory: Arc<LockedDirectory>,
@@ -55,6 +55,22 @@ pub(super) struct CommitChanges<'a> {
     /// Other records; `None` removes one.
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
+
+/// One write to the engine.
+pub(super) struct EngineWrite {
+    /// The state before it.
+    pub(super) before: ReadVersion,
+    seqno: SeqNo,
+}
+
+impl EngineWrite {
+    /// `None` removes the record.
+    pub(super) fn put(&self, key: &[u8], value: Option<&[u8]>) {
+        self.before.buffers[0].put(key, value, self.seqno);
+    }
+}
+
+pub(super) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
 impl Engine {
     /// Opens the tree in a directory, or creates an empty one.
@@ -73,8 +89,9 @@ impl Engine {
         let versions = ReadVersions::new(seqno.clone());
         let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
-        let (write_buffer_bytes, tombstones) = (options.write_buffer_bytes, AtomicU64::new(0));
-        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, tombstones, damage, directory })
+        let write_buffer_bytes = options.write_buffer_bytes;
+        versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
+        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, damage, directory })
     }
 
     /// The read version after the last write. Call only between writes.
@@ -86,73 +103,63 @@ impl Engine {
     /// Writes must not overlap. Returns whether the write buffer is full.
     pub(super) fn write(&self, changes: CommitChanges) -> bool {
         let CommitChanges { states, indexes, records } = changes;
-        let seqno = self.seqno.next();
-        let mut buffered = 0;
+        let write = self.begin_write();
         for (key, siblings) in states {
-            let record = self.record_of(key, siblings, &indexes, seqno);
-            (_, buffered) = match record {
-                Some(record) => self.tree.insert(key, record, seqno),
-                None => {
-                    self.tombstones.fetch_add(1, Ordering::Relaxed);
-                    self.tree.remove(key, seqno)
-                }
-            };
+            write.put(key.as_bytes(), self.record_of(key, siblings, &indexes, &write).as_deref());
         }
         for (key, value) in indexes.records().into_iter().chain(records) {
-            (_, buffered) = match value {
-                Some(value) => self.tree.insert(key, value, seqno),
-                None => self.tree.remove(key, seqno),
-            };
+            write.put(&key, value.as_deref());
         }
-        buffered >= self.write_buffer_bytes
+        self.buffer().memory_bytes() >= self.write_buffer_bytes
+    }
+
+    fn begin_write(&self) -> EngineWrite {
+        EngineWrite { before: self.now(), seqno: self.seqno.next() }
+    }
+
+    /// Returns the buffer that takes writes.
+    pub(super) fn buffer(&self) -> Arc<WriteBuffer> {
+        self.versions.newest_buffer()
     }
 
     /// Seals the write buffer, to be flushed to a table. The checkpoint must be durable in the log already.
     pub(super) fn seal(&self, checkpoint: &Checkpoint) {
-        let seqno = self.seqno.next();
-        self.compactor.expect_checkpoint(seqno, checkpoint.position);
-        self.tree.insert(record::CHECKPOINT, format::checkpoint::encode(checkpoint), seqno);
-        self.seal_without_checkpoint();
+        self.begin_write().put(record::CHECKPOINT, Some(&format::checkpoint::encode(checkpoint)));
+        self.replace_buffer(Some(checkpoint.position));
     }
 
     /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.
     pub(super) fn seal_without_checkpoint(&self) {
-        self.tree.rotate_memtable();
-        self.tombstones.store(0, Ordering::Relaxed);
-        self.compactor.flush();
+        self.replace_buffer(None);
+    }
+
+    fn replace_buffer(&self, position: Option<u64>) {
+        let buffer = self.buffer();
+        if buffer.record_count() > 0 {
+            self.versions.add_buffer(WriteBuffer::with_capacity(self.write_buffer_bytes));
+            self.compactor.flush(SealedBuffer { buffer, position });
+        }
     }
 
     /// Whether the write buffer should be flushed, so that a full compaction drops its tombstones.
     pub(super) fn has_many_tombstones(&self) -> bool {
-        let tombstones = self.tombstones.load(Ordering::Relaxed);
-        tombstones > 0 && self.compactor.needs_full_compaction(tombstones)
-    }
-
-    pub(super) fn tree(&self) -> &AnyTree {
-        &self.tree
+        let buffer = self.buffer();
+        buffer.tombstone_count() > 0 && self.compactor.needs_full_compaction(&buffer)
     }
 
     /// Writes a record to a table as it is.
     #[cfg(test)]
     pub(super) fn plant(&self, key: &[u8], value: Vec<u8>) {
-        self.tree.insert(key, value, self.seqno.next());
+        self.begin_write().put(key, Some(&value));
         self.seal_without_checkpoint();
         self.compactor.wait_for_flush().expect("the flush succeeds");
     }
 
-    /// The memory that write buffers take, including flushed ones that somebody may still read.
-    #[cfg(test)]
-    pub(super) fn buffered_bytes(&self) -> u64 {
-        self.tree.version_memtable_size_sum()
-    }
-
     pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
-        self.get_before(key, version.seqno)
-    }
-
-    /// The value before the write with that number.
-    pub(super) fn get_before(&self, key: &[u8], seqno: SeqNo) -> Result<Option<UserValue>, StorageError> {
-        self.track_damage(self.tree.get(key, seqno).map_err(table_error))
+        match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
+            Some(value) => Ok(value),
+            None => self.track_damage(self.tree.get(key, version.seqno).map_err(table_error)),
+        }
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.
@@ -165,15 +172,22 @@ impl Engine {
         self.damage.is_damaged()
     }
 
-    /// The records of a range of keys, in order.
-    pub(super) fn range(
-        &self,
-        version: &ReadVersion,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
-    ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let records = self.tree.range::<&[u8], _>(range, version.seqno, None);
+    /// The records of a range of keys, in order. The range must have either only clients' keys or none.
+    pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>) -> Records {
+        if range.is_empty() {
+            return Box::new(std::iter::empty());
+        }
+        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
+        let start = match range.start.split_at_checked(u16::MAX.into()) {
+            Some((key, [_, ..])) => Bound::Excluded(key),
+            _ => Bound::Included(range.start),
+        };
         let damage = self.damage.clone();
-        records.map(move |record| damage.track_damage(record.into_inner().map_err(table_error)))
+        let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
+        let stored = stored.map(move |record| damage.track_damage(record.into_inner().map_err(table_error)));
+        version.buffers.iter().rev().fold(Box::new(stored), |older, buffer| {
+            overlay(older, buffer.clone().range(range.start.into()..range.end.into(), version.seqno))
+        })
     }
 
     /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
@@ -192,11 +206,8 @@ impl Engine {
     /// The parents of all incarnations.
     pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
-        for record in self.range(version, (Bound::Included(record::ANCESTRY), Bound::Unbounded)) {
+        for record in self.range(version, record::ANCESTRY..record::CHECKPOINT) {
             let (key, value) = record?;
-            if !key.starts_with(record::ANCESTRY) {
-                break;
-            }
             let origin = record::read_ancestry_key(&key)?;
             let parents = format::ancestry::decode(origin, &value)
                 .map_err(|error| StorageError::damaged(format!("the ancestry of {origin}"), error))?;
@@ -204,6 +215,15 @@ impl Engine {
         }
         Ok(ancestry)
     }
+}
+
+/// Merges two sorted series of records. If both have a key, the newer one counts.
+fn overlay(older: Records, newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static) -> Records {
+    let merged = older.merge_join_by(newer, |old, (key, _)| old.as_ref().map_or(Ordering::Less, |old| old.0.cmp(key)));
+    Box::new(merged.filter_map(|record| match record {
+        EitherOrBoth::Left(old) => Some(old),
+        EitherOrBoth::Right((key, value)) | EitherOrBoth::Both(_, (key, value)) => Some(Ok((key, value?))),
+    }))
 }
 
 /// Settings for the small tables that a node's keys need. Indexes and filters that stay in memory (about 3 bytes a key)

@@ -34,6 +34,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod versioned_cache;
+mod write_buffer;
 
 pub use directory_builder::DirectoryBuilder;
 
@@ -45,6 +46,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use indexmap::IndexMap;
 
 use self::directory::{BASE_FORMAT, EXTENDED_FORMAT, LockedDirectory};
 use self::engine::{CommitChanges, Engine};
@@ -260,7 +262,7 @@ impl Drop for DiskStorage {
 /// Changes the keys in memory. Returns whether the write buffer is full.
 fn change(keys: &KeyStore, appends: &[Append], checkpoint: &Checkpoint) -> bool {
     // If several ops write a key, only its last state counts.
-    let mut states: BTreeMap<&str, &Siblings> = BTreeMap::new();
+    let mut states = IndexMap::<&str, _>::with_capacity(appends.iter().map(|append| append.states.len()).sum());
     let mut records = Vec::new();
     let mut indexes = IndexChanges::default();
     for Append { op, states: after, .. } in appends {

@@ -3,9 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use lsm_tree::{AbstractTree, SeqNo};
-
-use super::engine::Engine;
+use super::engine::{Engine, EngineWrite};
 use super::indexes::IndexChanges;
 use super::read_versions::ReadVersion;
 use super::record;
@@ -36,48 +34,48 @@ impl Engine {
         key: &str,
         siblings: &Siblings,
         indexes: &IndexChanges,
-        seqno: SeqNo,
+        write: &EngineWrite,
     ) -> Option<Vec<u8>> {
         // Only keys with a conflict have values out of line.
         if !indexes.has_conflict(key) {
             return (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
         }
-        let last = (siblings.value_count() == 1).then(|| self.whole(key, siblings, seqno).ok()).flatten();
+        let last = (siblings.value_count() == 1).then(|| self.whole(key, siblings, &write.before).ok()).flatten();
         let siblings = last.as_ref().unwrap_or(siblings);
-        let (before, after) = (self.stored_out_of_line(key, seqno), out_of_line(key, siblings));
+        let (before, after) = (self.stored_out_of_line(key, &write.before), out_of_line(key, siblings));
         if !after.is_empty() && !self.directory.allow_out_of_line() {
             return Some(format::siblings::encode(siblings));
         }
         for Sibling { dot, value, .. } in siblings.iter().filter(|sibling| sibling.has_value()) {
             if after.contains(dot) && !before.contains(dot) {
-                self.tree().insert(record::value(*dot, key), &*value.bytes(), seqno);
+                write.put(&record::value(*dot, key), Some(&value.bytes()));
             }
         }
         for dot in before.difference(&after) {
-            self.tree().remove(record::value(*dot, key), seqno);
+            write.put(&record::value(*dot, key), None);
         }
         (!siblings.is_empty()).then(|| format::siblings::encode_without(siblings, &after))
     }
 
     /// The siblings whose values are out of line before the write `seqno`. Empty if the key's record is damaged: its
     /// old values then stay in the store, unused.
-    fn stored_out_of_line(&self, key: &str, seqno: SeqNo) -> BTreeSet<Dot> {
-        let stored = self.get_before(key.as_bytes(), seqno).ok().flatten();
+    fn stored_out_of_line(&self, key: &str, version: &ReadVersion) -> BTreeSet<Dot> {
+        let stored = self.get(version, key.as_bytes()).ok().flatten();
         let stored = stored.and_then(|bytes| format::siblings::decode_stored(&bytes).ok()).unwrap_or_default();
         stored.iter().filter(|sibling| !sibling.has_value()).map(|sibling| sibling.dot).collect()
     }
 
     /// The siblings with all their values, as they are before the write `seqno`.
-    fn whole(&self, key: &str, siblings: &Siblings, seqno: SeqNo) -> Result<Siblings, StorageError> {
+    fn whole(&self, key: &str, siblings: &Siblings, version: &ReadVersion) -> Result<Siblings, StorageError> {
         let whole = siblings.iter().map(|sibling| match sibling.has_value() {
             true => Ok(sibling.clone()),
-            false => Ok(Sibling { value: self.value(key, sibling.dot, seqno)?, ..sibling.clone() }),
+            false => Ok(Sibling { value: self.value(key, sibling.dot, version)?, ..sibling.clone() }),
         });
         whole.collect::<Result<Vec<_>, _>>().map(Siblings::new)
     }
 
-    fn value(&self, key: &str, dot: Dot, seqno: SeqNo) -> Result<Value, StorageError> {
-        let bytes = self.get_before(&record::value(dot, key), seqno)?;
+    fn value(&self, key: &str, dot: Dot, version: &ReadVersion) -> Result<Value, StorageError> {
+        let bytes = self.get(version, &record::value(dot, key))?;
         let bytes = bytes.ok_or_else(|| damaged(key, format!("the value of {dot} is missing")))?;
         Ok(Value::from_bytes(&bytes))
     }
@@ -94,7 +92,7 @@ impl Engine {
     }
 
     fn with_values(&self, version: &ReadVersion, key: &str, siblings: Siblings) -> Result<Siblings, StorageError> {
-        if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, version.seqno) }
+        if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, version) }
     }
 
     /// The siblings of a key, without their out-of-line values.

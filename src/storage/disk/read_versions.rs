@@ -1,38 +1,61 @@
 //! Read versions: which states of the engine are still read. The engine may drop what none of them needs.
 
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
 use lsm_tree::{SeqNo, SequenceNumberCounter};
 
+use super::write_buffer::WriteBuffer;
 use crate::storage::holds::{Hold, Holds};
 
 /// All read versions that are held.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct ReadVersions {
     /// The sequence number of the engine's next write.
     next: SequenceNumberCounter,
     holds: Holds,
+    /// The write buffers that are not flushed, the newest first.
+    buffers: Arc<ArcSwap<Vec<Arc<WriteBuffer>>>>,
 }
 
 /// A state of the engine: all writes with lower sequence numbers. It stays readable for as long as it is held.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct ReadVersion {
     pub(super) seqno: SeqNo,
+    /// The newest first. They take precedence over the tables.
+    pub(super) buffers: Arc<Vec<Arc<WriteBuffer>>>,
     _hold: Hold,
 }
 
 impl ReadVersions {
     pub(super) fn new(next: SequenceNumberCounter) -> Self {
-        Self { next, holds: Holds::default() }
+        Self { next, holds: Holds::default(), buffers: Arc::default() }
+    }
+
+    pub(super) fn add_buffer(&self, newest: WriteBuffer) {
+        let newest = [Arc::new(newest)];
+        self.buffers.rcu(|buffers| [&newest[..], buffers].concat());
+    }
+
+    /// Returns the buffer that takes writes.
+    pub(super) fn newest_buffer(&self) -> Arc<WriteBuffer> {
+        self.buffers.load()[0].clone()
+    }
+
+    /// Call after the tree has the buffer's table.
+    pub(super) fn remove_oldest_buffer(&self) {
+        self.buffers.rcu(|buffers| buffers[..buffers.len() - 1].to_vec());
     }
 
     /// Holds the state after the last write.
     pub(super) fn now(&self) -> ReadVersion {
+        // The buffers come first: if one is gone, the sequence number is late enough to see its table.
+        let buffers = self.buffers.load_full();
         let hold = self.holds.hold(|| self.next.get());
-        ReadVersion { seqno: hold.position, _hold: hold }
+        ReadVersion { seqno: hold.position, buffers, _hold: hold }
     }
 
-    /// The engine can drop what was replaced before this number: all read versions, also future ones, are later. The
-    /// engine keeps the write buffers of all states from here on in memory, even flushed ones. So the watermark rises
-    /// also when nobody reads.
+    /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.
     pub(super) fn watermark(&self) -> SeqNo {
         self.holds.lowest(|| self.next.get()).saturating_sub(1)
     }

@@ -27,6 +27,10 @@ const VALUE: &[u8] = b"\xffvalue/";
 /// The length of such a key without the client's key.
 pub(super) const VALUE_BYTES: usize = VALUE.len() + 4 + 8 + 8;
 
+pub(super) fn is_of_client(key: &[u8]) -> bool {
+    key.first() < CONFLICTS.first()
+}
+
 /// The key of the record with an out-of-line value.
 pub(super) fn value(Dot { origin, counter }: Dot, key: &str) -> Vec<u8> {
     let (node, incarnation) = (origin.node.0.to_be_bytes(), origin.incarnation.0.to_be_bytes());

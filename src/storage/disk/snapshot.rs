@@ -1,6 +1,5 @@
 //! Snapshots: the state as of one commit.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -96,10 +95,7 @@ impl DiskSnapshot {
         prefix: &str,
         after: Option<&str>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { first, excludes_first, end }: RecordRange| {
-            let first = if excludes_first { Bound::Excluded(&*first) } else { Bound::Included(&*first) };
-            self.keys.engine().range(&self.version, (first, Bound::Excluded(&*end)))
-        };
+        let range = |RecordRange { first, end }| self.keys.engine().range(&self.version, &*first..&*end);
         RecordRange::of(kind, prefix, after).map(range).into_iter().flatten()
     }
 
@@ -108,14 +104,9 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { mut first, excludes_first, end }: RecordRange| {
-            if excludes_first {
-                first.push(0);
-            }
+        let range = |RecordRange { mut first, end }| {
             let scan = self.keys.empty_ranges.begin_scan(&mut first, self.position);
-            let is_any = first < end;
-            let range = || self.keys.engine().range(&self.version, (Bound::Included(&*first), Bound::Excluded(&*end)));
-            let mut records = is_any.then(range).into_iter().flatten();
+            let mut records = self.keys.engine().range(&self.version, &*first..&*end);
             let next = records.next();
             match &next {
                 Some(Ok((key, _))) => scan.found(key),
@@ -130,8 +121,6 @@ impl DiskSnapshot {
 
 struct RecordRange {
     first: Vec<u8>,
-    /// Whether `first` is excluded.
-    excludes_first: bool,
     /// The first key after the range.
     end: Vec<u8>,
 }
@@ -141,9 +130,9 @@ impl RecordRange {
     fn of(kind: &[u8], prefix: &str, after: Option<&str>) -> Option<Self> {
         // The engine panics if a key is too long. No stored key is, so a shortened bound has the same keys after it.
         let cut = |key: &str| [kind, &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
-        let (first, excludes_first) = match after {
-            Some(after) if after >= prefix => (cut(after), true),
-            _ => (cut(prefix), false),
+        let first = match after {
+            Some(after) if after >= prefix => [cut(after), vec![0]].concat(),
+            _ => cut(prefix),
         };
         // UTF-8 never has the byte 0xff, so this can't overflow.
         let mut end = cut(prefix);
@@ -151,8 +140,7 @@ impl RecordRange {
             Some(last) => *last += 1,
             None => end.extend(record::CONFLICTS),
         }
-        // The engine also panics when a range ends before it begins.
-        (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(Self { first, excludes_first, end })
+        (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(Self { first, end })
     }
 }
 
@@ -201,7 +189,7 @@ impl Snapshot for DiskSnapshot {
 
     fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
         let bound = |at_ms| record::removal_prefix(Removal { at: WallMs(at_ms), ..through });
-        let due = RecordRange { first: bound(0), excludes_first: false, end: bound(through.at.0.saturating_add(1)) };
+        let due = RecordRange { first: bound(0), end: bound(through.at.0.saturating_add(1)) };
         let records = self.listed(Some(due)).take(limit);
         records.map(|record| self.keys.engine().track_damage(text(&record?.1).map(Key::from))).collect()
     }

@@ -8,12 +8,12 @@ mod format_3;
 mod format_4;
 mod full_compaction;
 mod hot_keys;
-mod memory;
 mod out_of_line;
 mod repair;
 mod restarts;
 mod state_transfer;
 mod trimming;
+mod write_buffer;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! Out-of-line values are written once, and removed when they are replaced.
 
-use std::ops::Bound;
-
 use super::*;
 use crate::causality::Dot;
 use crate::format::op::MAX_KEY_BYTES;
@@ -9,9 +7,8 @@ use crate::replica::Key;
 
 /// The keys of all records with an out-of-line value.
 fn out_of_line(store: &DiskStorage) -> Vec<Vec<u8>> {
-    let (keys, end) = (keys(store), [0xff; 16]);
-    let behind_others = (Bound::Excluded(record::CHECKPOINT), Bound::Excluded(&end[..]));
-    let records = keys.engine().range(&keys.engine().now(), behind_others);
+    let keys = keys(store);
+    let records = keys.engine().range(&keys.engine().now(), &b"\xffvalue/"[..]..&b"\xffvalue0"[..]);
     records.map(|record| record.unwrap().0.to_vec()).collect()
 }
 
@@ -19,13 +16,13 @@ fn out_of_line(store: &DiskStorage) -> Vec<Vec<u8>> {
 fn adding_a_sibling_does_not_rewrite_the_others() {
     let directory = OnDisk::new();
     let (store, _) = directory.open();
-    let (mut log, value) = (Log::default(), "v".repeat(32 << 10));
+    let (mut log, value) = (Log::default(), "v".repeat(15 << 10));
     for counter in 1..=64 {
         let dot = origin(0, 7).dot(counter);
         let append = log.append_with(&store, dot, vec![], &[("k", Some(&value))], |_| false);
         store.commit(&[append], &log.checkpoint).unwrap();
     }
-    let (buffered, sum) = (keys(&store).engine().buffered_bytes(), 64 * value.len() as u64);
+    let (buffered, sum) = (keys(&store).engine().buffer().memory_bytes(), 64 * value.len() as u64);
     assert!((sum..sum + sum / 4).contains(&buffered), "{buffered} bytes for {sum}");
 }
 

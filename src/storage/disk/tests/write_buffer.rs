@@ -1,0 +1,59 @@
+//! Write buffers and tables together behave like one sorted map with snapshots.
+
+use super::*;
+
+fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
+    engine.write(CommitChanges { records: vec![(key.to_vec(), value)], ..CommitChanges::default() });
+}
+
+/// Keys that are prefixes of each other, differ only in zeros at their end, or only after many bytes.
+fn some_key(random: &mut fastrand::Rng) -> Vec<u8> {
+    let mut key = random.choice([&b"k"[..], b"a prefix of more than 16 bytes", record::CONFLICTS]).unwrap().to_vec();
+    key.extend((0..random.usize(..6)).map(|_| random.u8(..3)));
+    key
+}
+
+#[test]
+fn every_read_version_shows_its_own_records_through_flushes_and_compactions() {
+    let directory = OnDisk::new();
+    let keys = keys(&directory.open().0);
+    let (engine, mut random) = (keys.engine(), fastrand::Rng::with_seed(22));
+    let mut model = BTreeMap::new();
+    let mut versions = vec![(engine.now(), model.clone()); 4];
+    for step in 0..8_000_u32 {
+        let (key, value) =
+            (some_key(&mut random), (random.u8(..4) > 0).then(|| step.to_be_bytes()[random.usize(..5)..].to_vec()));
+        put(engine, &key, value.clone());
+        model.insert(key.clone(), value);
+        let chosen = &mut versions[random.usize(..4)];
+        match random.u16(..800) {
+            0 => engine.seal_without_checkpoint(),
+            1..10 => *chosen = (engine.now(), model.clone()),
+            10..60 => {
+                let end = if record::is_of_client(&key) { record::CONFLICTS } else { record::ANCESTRY };
+                let found = engine.range(&chosen.0, &*key..end).map(Result::unwrap);
+                let found: Vec<_> = found.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+                let expected =
+                    chosen.1.range(key..end.to_vec()).filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+                assert_eq!(found, expected.collect::<Vec<_>>(), "step {step}");
+            }
+            _ => {
+                let found = engine.get(&chosen.0, &key).unwrap().map(|value| value.to_vec());
+                assert_eq!(found, chosen.1.get(&key).cloned().flatten(), "step {step}");
+            }
+        }
+    }
+}
+
+/// A backup reads one snapshot for a long time.
+#[test]
+fn an_old_snapshot_keeps_only_its_own_write_buffer_in_memory() {
+    let directory = OnDisk::new();
+    let (store, _) = directory.open();
+    let (keys, _old) = (keys(&store), store.snapshot().unwrap());
+    for round in 0..4 {
+        let buffer = Arc::downgrade(&keys.engine().buffer());
+        keys.engine().plant(b"k", vec![round]);
+        assert_eq!(buffer.upgrade().is_some(), round == 0);
+    }
+}
