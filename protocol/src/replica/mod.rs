@@ -286,7 +286,7 @@ impl Replica {
             durable: checkpoint.position,
             staged_totals: checkpoint.totals,
             applied_totals: checkpoint.totals,
-            overlay: Overlay::default(),
+            overlay: Overlay::new(seed.boot),
             pending: VecDeque::new(),
             answers: VecDeque::new(),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),

@@ -1,8 +1,11 @@
 //! Staging: gives ops their position in the log and computes the new key states, ahead of the disk. Then handles the
 //! result of the commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::sync::Arc;
+
+use indexmap::IndexMap;
 
 use super::delivery::ReceivedOp;
 use super::effect::{
@@ -15,10 +18,36 @@ use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot, Hlc, NodeId, WallMs};
 
 /// The keys that staged ops wrote, each with the position of the last such op. They take precedence over the store.
-#[derive(Debug, Default)]
-pub(super) struct Overlay(BTreeMap<Key, (u64, Siblings)>);
+#[derive(Debug)]
+pub(super) struct Overlay(IndexMap<Key, (u64, Siblings), SeededHasher>);
+
+/// Begins each hash with bits that clients don't know, so that they can't choose colliding keys.
+#[derive(Debug)]
+struct SeededHasher(u64);
+
+impl BuildHasher for SeededHasher {
+    type Hasher = DefaultHasher;
+
+    fn build_hasher(&self) -> DefaultHasher {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(self.0);
+        hasher
+    }
+}
 
 impl Overlay {
+    /// The capacity that stays after a large commit. Each commit takes time in proportion to it.
+    const KEPT_CAPACITY: usize = 4_096;
+
+    pub(super) fn new(seed: u64) -> Self {
+        Self(IndexMap::with_hasher(SeededHasher(seed)))
+    }
+
+    fn drop_through(&mut self, through: u64) {
+        self.0.retain(|_, (last, _)| *last > through);
+        self.0.shrink_to(Self::KEPT_CAPACITY.max(4 * self.0.len()));
+    }
+
     fn get(&self, key: &str) -> Option<&Siblings> {
         self.0.get(key).map(|(_, siblings)| siblings)
     }
@@ -213,7 +242,7 @@ impl Replica {
             };
             effects.push(Effect::Visible(Visible { op, from, received }));
         }
-        self.overlay.0.retain(|_, (last, _)| *last > through);
+        self.overlay.drop_through(through);
         self.durable = self.durable.max(through);
         self.answer_repeats(effects);
         self.touch_links(&origins);
@@ -232,7 +261,7 @@ impl Replica {
         for answer in std::mem::take(&mut self.answers) {
             effects.push(Effect::Pushed { request: answer.request, outcome: Err(Rejection::ReadOnly) });
         }
-        self.overlay = Overlay::default();
+        self.overlay.0.clear();
         self.buffer.clear();
         self.staged = self.applied.clone();
         self.staged_totals = self.applied_totals;

@@ -276,7 +276,7 @@ fn change(keys: &KeyStore, appends: &[Append], checkpoint: &Checkpoint) -> bool 
     }
     for (key, siblings) in &states {
         keys.hot.replace(key, checkpoint.position, siblings);
-        keys.only_dots.replace(key, checkpoint.position, only_dots::only(siblings));
+        keys.only_dots.replace(key, siblings);
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);

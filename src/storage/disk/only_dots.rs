@@ -1,102 +1,120 @@
-//! A [versioned cache](super::versioned_cache) for sibling dots: for keys with one value that never expires, the op
-//! that wrote it. A write that replaces the value need not know more. An entry takes a third of the memory of a hot
-//! key, so every such key is cached that is written or looked up for a write.
+//! The dot cache: for written keys with one value that never expires, the op that wrote it. A write that replaces the
+//! value need not know more.
 //!
-//! Keys are identified by 128 bits of hashes with random seeds: among a billion keys, two collide with a probability of
-//! 10⁻²¹.
+//! Only commits change the cache, and only the replica reads it, which always wants the newest state. So entries need no
+//! versions. A shard that is full starts again empty.
+//!
+//! Keys are identified by 96 bits of hashes with random seeds. A lookup in a full shard meets another key's entry with a
+//! probability below 10⁻²⁵.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quick_cache::UnitWeighter;
+use hashbrown::HashTable;
 
-use super::versioned_cache::VersionedCache;
-use crate::causality::Dot;
-use crate::replica::Siblings;
+use crate::causality::{Dot, Incarnation, NodeId, Origin};
+use crate::replica::{KeySummary, SiblingDots, Siblings};
 
-/// The memory of an entry: hash, position, dot, and its slot in the cache.
-const ENTRY_BYTES: u64 = 80;
-
-/// The op that wrote the value of a key, if the key has exactly one and it never expires.
-pub(super) fn only(siblings: &Siblings) -> Option<Dot> {
-    siblings.latest().filter(|only| siblings.len() == 1 && only.expiry.end().is_none()).map(|sibling| sibling.dot)
-}
+/// The memory of a shard at its full size. Each slot has a control byte.
+const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
+/// The summary of all cached keys.
+const PLAIN: KeySummary = KeySummary { values: 1, removal: None };
 
 pub(super) struct OnlyDotCache {
-    cache: VersionedCache<u128, Dot, UnitWeighter>,
+    shards: Vec<Mutex<HashTable<CachedDot>>>,
     seeds: [RandomState; 2],
+}
+
+/// The dot is split up to avoid padding.
+struct CachedDot {
+    key: KeyHash,
+    node: NodeId,
+    incarnation: Incarnation,
+    counter: u64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct KeyHash([u32; 3]);
+
+impl KeyHash {
+    fn for_table(self) -> u64 {
+        u64::from(self.0[0]) << 32 | u64::from(self.0[1])
+    }
 }
 
 impl OnlyDotCache {
     pub(super) fn new(bytes: u64) -> Self {
-        let entries = bytes / ENTRY_BYTES;
-        Self {
-            cache: VersionedCache::new(entries, entries, &UnitWeighter),
-            seeds: [RandomState::new(), RandomState::new()],
+        let shards = (0..bytes / SHARD_BYTES as u64).map(|_| Mutex::default()).collect();
+        Self { shards, seeds: Default::default() }
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<SiblingDots> {
+        let (shard, key) = self.shard(key)?;
+        let CachedDot { node, incarnation, counter, .. } = *shard.find(key.for_table(), |entry| entry.key == key)?;
+        Some(SiblingDots { dots: vec![Origin::new(node, incarnation).dot(counter)], summary: PLAIN })
+    }
+
+    /// Notes the siblings that a commit gives a key.
+    pub(super) fn replace(&self, key: &str, siblings: &Siblings) {
+        let Some((mut shard, key)) = self.shard(key) else { return };
+        let only = siblings.latest().filter(|_| siblings.len() == 1 && siblings.summary() == PLAIN);
+        let new = only.map(|only| {
+            let Dot { origin: Origin { node, incarnation }, counter } = only.dot;
+            CachedDot { key, node, incarnation, counter }
+        });
+        match (shard.find_entry(key.for_table(), |entry| entry.key == key), new) {
+            (Ok(mut entry), Some(new)) => *entry.get_mut() = new,
+            (Ok(entry), None) => drop(entry.remove()),
+            (Err(_), Some(new)) => {
+                if shard.len() == shard.capacity() && shard.allocation_size() >= SHARD_BYTES {
+                    shard.clear();
+                }
+                shard.insert_unique(key.for_table(), new, |entry| entry.key.for_table());
+            }
+            (Err(_), None) => {}
         }
     }
 
-    /// The op that wrote the only value of `key` in the state at `position`, if it is cached.
-    pub(super) fn get(&self, key: &str, position: u64) -> Option<Dot> {
-        let (shard, hash) = self.hashes(key);
-        self.cache.shard(shard).get(&hash, position)
-    }
-
-    /// Caches a dot that was read from the state at `position`.
-    pub(super) fn keep(&self, key: &str, position: u64, dot: Dot) {
-        let (shard, hash) = self.hashes(key);
-        self.cache.shard(shard).keep(hash, position, &dot);
-    }
-
-    /// Updates the cache for a commit up to `position`, before that is visible. `None`: the key has no [`only`] dot.
-    pub(super) fn replace(&self, key: &str, position: u64, dot: Option<Dot>) {
-        let (shard, hash) = self.hashes(key);
-        self.cache.shard(shard).put(hash, position, dot);
-    }
-
-    /// The hash that selects the shard, and the one that identifies the key.
-    fn hashes(&self, key: &str) -> (u64, u128) {
+    /// Returns `None` if the cache has no memory.
+    fn shard(&self, key: &str) -> Option<(MutexGuard<'_, HashTable<CachedDot>>, KeyHash)> {
         let [high, low] = self.seeds.each_ref().map(|seed| seed.hash_one(key));
-        (low, u128::from(high) << 64 | u128::from(low))
+        let shard = &self.shards[(low as u32).checked_rem(self.shards.len() as u32)? as usize];
+        let hash = KeyHash([high >> 32, high, low >> 32].map(|bits| bits as u32));
+        // No commit follows one that panicked.
+        Some((shard.lock().unwrap_or_else(PoisonError::into_inner), hash))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causality::{Incarnation, NodeId, Origin};
+    use crate::causality::Hlc;
+    use crate::replica::Sibling;
 
-    fn dot(counter: u64) -> Dot {
-        Origin::new(NodeId(0), Incarnation(1)).dot(counter)
+    fn siblings(counters: &[u64]) -> Siblings {
+        let origin = Origin::new(NodeId(3), Incarnation(7));
+        Siblings::new(counters.iter().map(|at| Sibling::new(origin.dot(*at), Hlc(1), *at, "v".into())).collect())
     }
 
     #[test]
-    fn what_was_read_or_committed_is_found_from_then_on() {
-        let only_dots = OnlyDotCache::new(1 << 20);
-        only_dots.keep("read", 3, dot(2));
-        assert_eq!(only_dots.get("read", 3), Some(dot(2)));
-        assert_eq!(only_dots.get("read", 2), None, "nobody looked at what was there before");
-        only_dots.replace("read", 4, Some(dot(4)));
-        assert_eq!(only_dots.get("read", 3), None);
-        assert_eq!(only_dots.get("read", 4), Some(dot(4)));
-        only_dots.replace("read", 5, None);
-        assert_eq!(only_dots.get("read", 9), None);
-    }
-
-    #[test]
-    fn what_was_read_before_a_commit_is_not_kept_after_it() {
-        let only_dots = OnlyDotCache::new(1 << 20);
-        only_dots.replace("k", 4, None);
-        only_dots.keep("k", 3, dot(2));
-        assert_eq!(only_dots.get("k", 4), None);
+    fn a_key_is_cached_while_it_has_one_value() {
+        let cache = OnlyDotCache::new(1 << 20);
+        for state in [&[1][..], &[2], &[2, 3], &[4], &[]].map(siblings) {
+            cache.replace("k", &state);
+            assert_eq!(cache.get("k"), (state.len() == 1).then(|| (&state).into()));
+            assert_eq!(cache.get("other"), None);
+        }
     }
 
     #[test]
     fn memory_is_bounded() {
-        let only_dots = OnlyDotCache::new(1 << 20);
+        let cache = OnlyDotCache::new(1 << 20);
         for key in 0..100_000 {
-            only_dots.keep(&format!("key {key}"), 1, dot(1));
+            cache.replace(&key.to_string(), &siblings(&[1]));
+            cache.replace(&(key / 3).to_string(), &siblings(&[]));
         }
-        let (_, cache) = only_dots.cache.size();
-        assert!(cache as u64 <= (1 << 20) / ENTRY_BYTES && cache > 6_000, "{cache}");
+        assert!(cache.get("99999").is_some());
+        let bytes: usize = cache.shards.iter().map(|shard| shard.lock().expect("it is free").allocation_size()).sum();
+        assert!(bytes <= 1 << 20, "{bytes}");
     }
 }

@@ -7,11 +7,11 @@ use lsm_tree::{UserKey, UserValue};
 
 use super::generation::KeyStore;
 use super::read_versions::ReadVersion;
-use super::{only_dots, record};
+use super::record;
 use crate::causality::{VersionVector, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
-use crate::replica::{Checkpoint, Key, KeySummary, Removal, SiblingDots, Siblings};
+use crate::replica::{Checkpoint, Key, Removal, SiblingDots, Siblings};
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
 
 pub(super) struct DiskSnapshot {
@@ -31,16 +31,9 @@ impl DiskSnapshot {
         Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
     }
 
-    /// The dots of a key's siblings.
+    /// The dots of a key's siblings, in this snapshot or a later one.
     pub(super) fn sibling_dots(&self, key: &str) -> Result<SiblingDots, StorageError> {
-        if let Some(dot) = self.keys.only_dots.get(key, self.position) {
-            return Ok(SiblingDots { dots: vec![dot], summary: KeySummary { values: 1, removal: None } });
-        }
-        let siblings = self.siblings_in_line(key)?;
-        if let Some(dot) = only_dots::only(&siblings) {
-            self.keys.only_dots.keep(key, self.position, dot);
-        }
-        Ok(SiblingDots::from(&siblings))
+        self.keys.only_dots.get(key).map_or_else(|| Ok((&self.siblings_in_line(key)?).into()), Ok)
     }
 
     /// All keys after `after`, with their siblings.
