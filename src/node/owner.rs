@@ -249,7 +249,7 @@ impl Owner {
             return Some(Work::DropDamagedLog);
         }
         let through = self.trimming.through(&self.storage.log_runs(), &view, wall_now());
-        let is_worth_it = through.is_some() || self.storage.has_many_tombstones();
+        let is_worth_it = through.is_some() || self.storage.has_garbage();
         is_worth_it.then(|| Work::Trim { through: through.unwrap_or_default() })
     }
 
@@ -293,6 +293,7 @@ impl Owner {
         let view = Arc::new(self.replica.view());
         let before = self.view.send_replace(view.clone());
         self.peer_versions.note(&before, &view);
+        self.storage.set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));
         if before.buffer_full != view.buffer_full {
             self.observer.delivery_buffer(&view);
         }

@@ -35,7 +35,7 @@ impl KeyReader<'_> {
         // A sibling without its value was read from the store, and no op has replaced it since.
         let stored = self.snapshot.siblings(key)?;
         let whole = staged.iter().map(|sibling| {
-            let source = stored.iter().find(|stored| stored.dot == sibling.dot).unwrap_or(sibling);
+            let source = stored.get(sibling.dot).unwrap_or(sibling);
             Sibling { value: source.value.clone(), ..sibling.clone() }
         });
         Ok(Siblings::new(whole.collect()))

@@ -72,18 +72,25 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn log_runs(&self) -> Vec<LogRun>;
 
     /// Drops the runs of the log that end at or before `through`, except what a hold or a state transfer needs. Also
-    /// drops tombstones, if there are many. Call only between commits. Returns the version vector of the ops that the
+    /// drops some [garbage](Self::has_garbage). Call only between commits. Returns the version vector of the ops that the
     /// state includes but the log no longer has.
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError>;
 
-    /// Whether there are so many tombstones that a [trim](Self::trim) is due even if no run can be dropped.
-    fn has_many_tombstones(&self) -> bool {
+    /// Whether tombstones or replaced values take so much room that a [trim](Self::trim) is due even if no run can be dropped.
+    fn has_garbage(&self) -> bool {
         false
     }
+
+    /// Sets whether this node reaches none of its peers. No peer could then repair a new value, so the store keeps a second copy
+    /// of each, besides the one in the log.
+    fn set_cut_off(&self, _is_cut_off: bool) {}
 
     /// Drops the damaged part of the log and everything before it, even if a peer still needs it. Peers can then get
     /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits.
     /// Returns the same version vector as [`trim`](Self::trim).
+    ///
+    /// If ops are still appended to the damaged part, a store may only close it, and drop it in the next call. Peers get the
+    /// newest ops meanwhile, which matters if the damage has also hit the keys.
     fn drop_damaged_log(&self) -> Result<VersionVector, StorageError>;
 
     /// The damage found so far. Costs next to nothing.

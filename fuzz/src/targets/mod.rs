@@ -95,10 +95,7 @@ pub fn stored(input: &[u8]) {
         0 => {
             same(&bytes, siblings::decode, siblings::encode);
             let stored = frame::seal(2, |bytes| bytes.extend_from_slice(rest));
-            same(&stored, siblings::decode_stored, |siblings| {
-                let out_of_line = siblings.iter().filter(|sibling| !sibling.has_value()).map(|sibling| sibling.dot);
-                siblings::encode_without(siblings, &out_of_line.collect())
-            });
+            same(&stored, siblings::KeyRecord::decode, siblings::KeyRecord::encode);
         }
         1 => same(&bytes, checkpoint::decode, checkpoint::encode),
         2 => same(&bytes, identity::decode, identity::encode),

@@ -14,7 +14,32 @@ const MAX_ROOM_AHEAD: usize = 64;
 
 /// Encodes `value` as CBOR, in a frame of `version`.
 pub(super) fn seal<T: Encode<()>>(version: u8, value: &T) -> Vec<u8> {
-    frame::seal(version, |bytes| minicbor::encode(value, Appended(bytes)).expect("writing to memory can't fail"))
+    seal_with_room(version, 0, value)
+}
+
+/// Like [`seal`], for a value that has about `more_bytes` more than usual.
+pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, value: &T) -> Vec<u8> {
+    frame::seal_with_room(version, more_bytes, |bytes| {
+        minicbor::encode(value, Appended(bytes)).expect("writing to memory can't fail")
+    })
+}
+
+/// Returns the length of a value's CBOR.
+pub(super) fn length<T: Encode<()>>(value: T) -> usize {
+    let mut count = ByteCount(0);
+    minicbor::encode(value, &mut count).expect("counting can't fail");
+    count.0
+}
+
+struct ByteCount(usize);
+
+impl Write for ByteCount {
+    type Error = Infallible;
+
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        self.0 += bytes.len();
+        Ok(())
+    }
 }
 
 /// Appends to a vector. CBOR is mostly written byte by byte, for which `extend_from_slice` is slow.

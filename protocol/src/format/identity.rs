@@ -24,6 +24,8 @@ pub struct StoredIdentity {
     pub began_empty: bool,
     /// For the address of each configured peer, the newest version of the protocol that the peer last spoke.
     pub peer_versions: BTreeMap<String, u32>,
+    /// Whether the directory never held an extended value, although its format allows them.
+    pub is_plain: bool,
 }
 
 #[derive(Encode, Decode)]
@@ -41,17 +43,31 @@ struct IdentityDto<'a> {
     began_empty: Option<bool>,
     #[n(5)]
     peer_versions: Option<BTreeMap<String, u32>>,
+    #[n(6)]
+    is_plain: Option<bool>,
 }
 
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {
-    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions } = identity;
-    let began_empty = began_empty.then_some(true);
+    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions, is_plain } = identity;
+    let (began_empty, is_plain) = (began_empty.then_some(true), is_plain.then_some(true));
     let peer_versions = (!peer_versions.is_empty()).then(|| peer_versions.clone());
-    dto::seal(VERSION, &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions })
+    dto::seal(
+        VERSION,
+        &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions, is_plain },
+    )
 }
 
 pub fn decode(bytes: &[u8]) -> Result<StoredIdentity, FormatError> {
-    let IdentityDto { format, cluster, node, log, began_empty, peer_versions } = dto::open(WHAT, VERSION, bytes)?;
+    let IdentityDto { format, cluster, node, log, began_empty, peer_versions, is_plain } =
+        dto::open(WHAT, VERSION, bytes)?;
     let (began_empty, peer_versions) = (began_empty.unwrap_or_default(), peer_versions.unwrap_or_default());
-    Ok(StoredIdentity { format, cluster: cluster.to_owned(), node: NodeId(node), log, began_empty, peer_versions })
+    Ok(StoredIdentity {
+        format,
+        cluster: cluster.to_owned(),
+        node: NodeId(node),
+        log,
+        began_empty,
+        peer_versions,
+        is_plain: is_plain.unwrap_or_default(),
+    })
 }

@@ -13,6 +13,7 @@ pub mod base;
 pub mod checkpoint;
 mod dto;
 mod error;
+pub mod file_usage;
 pub mod frame;
 pub mod identity;
 pub mod message;

@@ -143,7 +143,26 @@ impl From<OpDto<'_>> for Op {
 }
 
 pub fn encode(op: &Op) -> Vec<u8> {
-    dto::seal(version_of(op), &OpDto::from(op))
+    /// About what an entry takes besides its key and value.
+    const ENTRY_BYTES: usize = 32;
+    /// The usual capacity of a frame has this much room for entries.
+    const USUAL_BYTES: usize = 128;
+    let bytes =
+        op.entries.iter().map(|entry| ENTRY_BYTES + entry.key.len() + entry.value.as_ref().map_or(0, Value::size));
+    dto::seal_with_room(version_of(op), bytes.sum::<usize>().saturating_sub(USUAL_BYTES), &OpDto::from(op))
+}
+
+/// Returns for each entry where its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary value
+/// ends with the value's own bytes.
+pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
+    let through_entries = OpDto { trace: None, idempotency_key: None, request: None, ..op.into() };
+    let mut next =
+        size_of_val(&VERSION) + dto::length(through_entries) - op.entries.iter().map(dto::length).sum::<usize>();
+    op.entries.iter().map(move |entry| {
+        let end = next + dto::length((&*entry.key, &entry.value));
+        next += dto::length(entry);
+        end
+    })
 }
 
 fn version_of(op: &Op) -> u8 {

@@ -1,10 +1,9 @@
 //! Key records: the siblings of one key, as the store keeps them.
 //!
-//! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that have records of
-//! their own. Versions 3 and 4 are the same two for keys with [extended](Siblings::is_extended) siblings.
+//! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
+//! elsewhere. Versions 3 and 4 are the same two for keys with [extended](Siblings::is_extended) siblings.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
@@ -22,11 +21,61 @@ fn version(is_whole: bool, is_extended: bool) -> u8 {
     1 + u8::from(!is_whole) + 2 * u8::from(is_extended)
 }
 
+/// A key as the store keeps it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyRecord {
+    /// Out-of-line values [are missing](Sibling::has_value).
+    pub siblings: Siblings,
+    /// For those of them that are in the log. The others have records of their own.
+    pub pointers: Vec<ValuePointer>,
+}
+
+/// The place of a sibling's value in a file of the op log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ValuePointer {
+    #[n(0)]
+    pub dot: Dot,
+    /// The position of the file's first op.
+    #[n(1)]
+    pub file: u64,
+    #[n(2)]
+    pub offset: u64,
+    #[n(3)]
+    pub length: u32,
+    /// The CRC-32 of the value.
+    #[n(4)]
+    pub checksum: u32,
+}
+
+impl KeyRecord {
+    pub fn pointer(&self, dot: Dot) -> Option<ValuePointer> {
+        self.pointers.iter().find(|pointer| pointer.dot == dot).copied()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        encode_with(&self.siblings, &self.pointers)
+    }
+
+    /// Decodes a record; it has at least one sibling.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
+        let SiblingsDto { siblings, pointers } = dto::read(WHAT, payload)?;
+        let siblings = checked(siblings.into_vec())?;
+        if version != version_of(&siblings) {
+            return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
+        }
+        Ok(Self { siblings, pointers: pointers.into_vec() })
+    }
+}
+
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct SiblingsDto<'a> {
     #[b(0)]
     siblings: List<'a, Sibling>,
+    #[b(1)]
+    #[cbor(skip_if = "List::is_empty")]
+    pointers: List<'a, ValuePointer>,
 }
 
 #[derive(Encode, Decode)]
@@ -64,40 +113,24 @@ impl<'b, C> Decode<'b, C> for Sibling {
 
 /// Encodes a key's siblings. A key without siblings has no record.
 pub fn encode(siblings: &Siblings) -> Vec<u8> {
-    dto::seal(version_of(siblings), &SiblingsDto { siblings: List::Borrowed(siblings.iter().as_slice()) })
+    encode_with(siblings, &[])
 }
 
-/// Encodes a record for the store, without the values of the siblings `out_of_line`.
-pub fn encode_without(siblings: &Siblings, out_of_line: &BTreeSet<Dot>) -> Vec<u8> {
-    let stored = siblings.iter().map(|sibling| match *sibling {
-        Sibling { dot, hlc, arrival, expiry, .. } if out_of_line.contains(&dot) => {
-            Sibling { expiry, ..Sibling::without_value(dot, hlc, arrival) }
-        }
-        _ => sibling.clone(),
-    });
-    encode(&Siblings::new(stored.collect()))
+fn encode_with(siblings: &Siblings, pointers: &[ValuePointer]) -> Vec<u8> {
+    let record =
+        SiblingsDto { siblings: List::Borrowed(siblings.iter().as_slice()), pointers: List::Borrowed(pointers) };
+    dto::seal_with_room(version_of(siblings), siblings.iter().map(|sibling| sibling.value.size()).sum(), &record)
 }
 
 /// Decodes a record with all values; it has at least one sibling.
 pub fn decode(bytes: &[u8]) -> Result<Siblings, FormatError> {
-    let siblings = decode_stored(bytes)?;
+    let siblings = KeyRecord::decode(bytes)?.siblings;
     if is_whole(bytes) { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
 }
 
 /// Whether a valid record contains all values.
 pub fn is_whole(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|found| [version(true, false), version(true, true)].contains(found))
-}
-
-/// Decodes a record of the store. Out-of-line values [are missing](Sibling::has_value).
-pub fn decode_stored(bytes: &[u8]) -> Result<Siblings, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
-    let SiblingsDto { siblings } = dto::read(WHAT, payload)?;
-    let siblings = checked(siblings.into_vec())?;
-    if version != version_of(&siblings) {
-        return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
-    }
-    Ok(siblings)
 }
 
 fn version_of(siblings: &Siblings) -> u8 {

@@ -145,9 +145,8 @@ pub const TICK_MS: u64 = 25;
 
 /// Reads the stored siblings of keys, as of the last commit that the replica was told of, or a later one.
 pub trait KeyStates {
-    /// Returns the siblings of `key`; empty if the key does not exist. An error never means "no such key". If there are
-    /// several siblings, a store may leave out their [values](Sibling::has_value). It keeps the stored value of a
-    /// sibling that comes back without one.
+    /// Returns the siblings of `key`; empty if the key does not exist. An error never means "no such key". A store
+    /// may leave out [values](Sibling::has_value). It keeps the stored value of a sibling that comes back without one.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 
     /// Returns the dots of the siblings of `key`. This is enough for a write that replaces all of them, and a store may

@@ -66,6 +66,8 @@ pub struct KeySummary {
     /// See [`Siblings::value_count`].
     pub values: usize,
     pub removal: Option<Removal>,
+    /// Whether a value is [large](Value::is_large), or was not loaded.
+    pub has_large_value: bool,
 }
 
 /// A key without its values: enough for an op that replaces all of its siblings.
@@ -100,6 +102,10 @@ impl Siblings {
     /// Iterates over the names of the ops that wrote the values.
     pub fn dots(&self) -> impl Iterator<Item = Dot> {
         self.0.iter().map(|sibling| sibling.dot)
+    }
+
+    pub fn get(&self, dot: Dot) -> Option<&Sibling> {
+        self.0.iter().find(|sibling| sibling.dot == dot)
     }
 
     pub fn len(&self) -> usize {
@@ -155,7 +161,11 @@ impl Siblings {
 
     pub fn summary(&self) -> KeySummary {
         let due = self.0.iter().filter_map(|it| Some((self.own_expiry(it).removable_at()?, it.dot.origin.node)));
-        KeySummary { values: self.value_count(), removal: due.min().map(|(at, writer)| Removal { writer, at }) }
+        KeySummary {
+            values: self.value_count(),
+            removal: due.min().map(|(at, writer)| Removal { writer, at }),
+            has_large_value: self.0.iter().any(|sibling| sibling.value.is_large() || !sibling.has_value()),
+        }
     }
 
     /// Returns what clients see at the cluster time `now`: no expired siblings, a counter as one sibling with its sum, and

@@ -20,6 +20,9 @@ pub enum Value {
 }
 
 impl Value {
+    /// The least size of a [large](Self::is_large) value.
+    pub const LARGE_BYTES: usize = 16 << 10;
+
     pub fn from_bytes(bytes: &[u8]) -> Self {
         std::str::from_utf8(bytes).map_or_else(|_| Self::Binary(bytes.into()), Self::from)
     }
@@ -64,6 +67,11 @@ impl Value {
             Self::Counter(sum) => size_of_val(sum),
             Self::Map(map) => map.memory_bytes(),
         }
+    }
+
+    /// Whether the value is so long that a store should avoid copies of it. Maps never count as large.
+    pub fn is_large(&self) -> bool {
+        self.map().is_none() && self.size() >= Self::LARGE_BYTES
     }
 
     /// Whether the value needs [`Feature::ExtendedValues`](super::Feature::ExtendedValues).

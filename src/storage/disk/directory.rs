@@ -1,6 +1,6 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -23,8 +23,11 @@ pub(super) const BASE_FORMAT: u32 = 4;
 /// Adds [out-of-line values](super::out_of_line).
 pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
 
-/// The newest format. Adds binary values, expiries, counters and maps.
-pub(super) const EXTENDED_FORMAT: u32 = 6;
+/// Adds binary values, expiries, counters and maps.
+const EXTENDED_FORMAT: u32 = 6;
+/// Adds [values in files of the log](super::value_files).
+pub(super) const POINTER_FORMAT: u32 = 7;
+pub(super) const NEWEST_FORMAT: u32 = POINTER_FORMAT;
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -86,25 +89,38 @@ impl LockedDirectory {
     }
 
     pub(super) fn versions(&self) -> StoredVersions {
-        let StoredIdentity { format, began_empty, peer_versions, .. } = self.identity().clone();
-        StoredVersions { is_extended: format >= EXTENDED_FORMAT, began_empty, peers: peer_versions }
+        let identity = self.identity();
+        StoredVersions {
+            is_extended: is_extended(&identity),
+            began_empty: identity.began_empty,
+            peers: identity.peer_versions.clone(),
+        }
     }
 
     /// Raises the format to at least `to`. Must be called before anything is written that needs this format.
     pub(super) fn raise_format(&self, to: u32) -> io::Result<()> {
         let from = self.identity().format;
         if from < to {
-            self.update(|identity| identity.format = identity.format.max(to))?;
+            self.update(|identity| {
+                identity.is_plain |= identity.format < EXTENDED_FORMAT && to > EXTENDED_FORMAT;
+                identity.format = identity.format.max(to);
+            })?;
             tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
         }
         Ok(())
     }
 
+    /// Must be called before an extended value is written.
+    pub(super) fn allow_extended(&self) -> io::Result<()> {
+        self.raise_format(EXTENDED_FORMAT)?;
+        if self.identity().is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
+    }
+
     /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so they
     /// never close the way back to the release that a directory came from.
-    pub(super) fn allow_out_of_line(&self) -> bool {
+    pub(super) fn allow_out_of_line(&self, needed: u32) -> bool {
         let StoredIdentity { format, began_empty, .. } = *self.identity();
-        format >= OUT_OF_LINE_FORMAT || (began_empty && self.raise_format(OUT_OF_LINE_FORMAT).is_ok())
+        (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()
     }
 
     pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
@@ -130,6 +146,10 @@ impl LockedDirectory {
     }
 }
 
+fn is_extended(identity: &StoredIdentity) -> bool {
+    identity.format >= EXTENDED_FORMAT && !identity.is_plain
+}
+
 /// Checks that the directory belongs to `identity`. Returns its identity file, or `None` if it is unused.
 fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>, OpenError> {
     let bytes = match fs::read(path.join(IDENTITY)) {
@@ -139,13 +159,13 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>
         }
         Err(error) => return Err(io_error(path, error)),
     };
-    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: EXTENDED_FORMAT };
+    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: NEWEST_FORMAT };
     let stored = identity::decode(&bytes).map_err(|error| match error {
         FormatError::Version { found, .. } => newer(found.into()),
         other => OpenError::Damaged { path: path.to_owned(), problem: other.to_string() },
     })?;
     let format = stored.format;
-    if format > EXTENDED_FORMAT {
+    if format > NEWEST_FORMAT {
         return Err(newer(format));
     }
     if format < OLDEST_FORMAT {
@@ -197,8 +217,15 @@ fn lock(path: &Path) -> Result<File, OpenError> {
 fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
     let log = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let StoreIdentity { cluster, node } = identity.clone();
-    let stored =
-        StoredIdentity { format: BASE_FORMAT, cluster, node, log, began_empty: true, peer_versions: BTreeMap::new() };
+    let stored = StoredIdentity {
+        format: BASE_FORMAT,
+        cluster,
+        node,
+        log,
+        began_empty: true,
+        peer_versions: BTreeMap::new(),
+        is_plain: false,
+    };
     write_identity(path, &stored)?;
     Ok(stored)
 }
@@ -221,14 +248,20 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The disk space that the files in a directory take.
+/// The disk space that the files in a directory take. A file with several names counts once.
 pub(super) fn bytes(path: &Path) -> io::Result<u64> {
+    bytes_without(path, &mut BTreeSet::new())
+}
+
+fn bytes_without(path: &Path, counted: &mut BTreeSet<u64>) -> io::Result<u64> {
     let mut total = 0;
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         // The engine may remove files meanwhile.
-        let inside = entry.metadata().and_then(|metadata| {
-            if metadata.is_dir() { bytes(&entry.path()) } else { Ok(metadata.blocks() * BLOCK_BYTES) }
+        let inside = entry.metadata().and_then(|metadata| match metadata {
+            _ if metadata.is_dir() => bytes_without(&entry.path(), counted),
+            _ if metadata.nlink() > 1 && !counted.insert(metadata.ino()) => Ok(0),
+            _ => Ok(metadata.blocks() * BLOCK_BYTES),
         });
         total += match inside {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,

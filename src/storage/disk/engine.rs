@@ -9,6 +9,7 @@ use std::io;
 use std::ops::{Bound, Range};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use itertools::{EitherOrBoth, Itertools};
 use lsm_tree::config::{
@@ -24,6 +25,7 @@ use super::compactor::{Compactor, SealedBuffer};
 use super::directory::LockedDirectory;
 use super::indexes::IndexChanges;
 use super::read_versions::{ReadVersion, ReadVersions};
+use super::value_files::{NewPointers, ValueFiles};
 use super::write_buffer::{BufferedValue, WriteBuffer};
 use super::{record, tables};
 use crate::causality::Ancestry;
@@ -42,6 +44,9 @@ pub(super) struct Engine {
     seqno: SequenceNumberCounter,
     versions: ReadVersions,
     write_buffer_bytes: u64,
+    /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
+    pointed_bytes: AtomicU64,
+    pub(super) files: ValueFiles,
     damage: DamageTracker,
     /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
     pub(super) directory: Arc<LockedDirectory>,
@@ -52,6 +57,7 @@ pub(super) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
     pub(super) indexes: IndexChanges,
+    pub(super) pointers: NewPointers<'a>,
     /// Other records; `None` removes one.
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
@@ -60,7 +66,7 @@ pub(super) struct CommitChanges<'a> {
 pub(super) struct EngineWrite {
     /// The state before it.
     pub(super) before: ReadVersion,
-    seqno: SeqNo,
+    pub(super) seqno: SeqNo,
 }
 
 impl EngineWrite {
@@ -91,7 +97,13 @@ impl Engine {
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        Ok(Self { compactor, tree, seqno, versions, write_buffer_bytes, damage, directory })
+        let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::Log)?, AtomicU64::new(0));
+        let engine =
+            Self { compactor, tree, seqno, versions, write_buffer_bytes, pointed_bytes, files, damage, directory };
+        if let Some(saved) = engine.get(&engine.now(), record::FILE_USAGE)? {
+            engine.files.restore(&saved)?;
+        }
+        Ok(engine)
     }
 
     /// The read version after the last write. Call only between writes.
@@ -100,20 +112,36 @@ impl Engine {
     }
 
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
-    /// Writes must not overlap. Returns whether the write buffer is full.
-    pub(super) fn write(&self, changes: CommitChanges) -> bool {
-        let CommitChanges { states, indexes, records } = changes;
+    /// Writes must not overlap. After an error, none may follow.
+    pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
+        let CommitChanges { states, indexes, pointers, records } = changes;
         let write = self.begin_write();
         for (key, siblings) in states {
-            write.put(key.as_bytes(), self.record_of(key, siblings, &indexes, &write).as_deref());
+            if indexes.may_be_out_of_line(key) {
+                self.put_out_of_line(&write, key, siblings, &pointers)?;
+            } else {
+                write
+                    .put(key.as_bytes(), (!siblings.is_empty()).then(|| format::siblings::encode(siblings)).as_deref());
+            }
         }
         for (key, value) in indexes.records().into_iter().chain(records) {
             write.put(&key, value.as_deref());
         }
-        self.buffer().memory_bytes() >= self.write_buffer_bytes
+        self.pointed_bytes.fetch_add(pointers.values().map(|pointer| u64::from(pointer.length)).sum(), Relaxed);
+        Ok(())
     }
 
-    fn begin_write(&self) -> EngineWrite {
+    /// Whether the write buffer should be sealed.
+    pub(super) fn is_full(&self) -> bool {
+        self.buffer().memory_bytes() + self.pointed_bytes.load(Relaxed) >= self.write_buffer_bytes
+    }
+
+    /// Returns the last write that all readers see, and that a restart finds in the tables.
+    pub(super) fn settled(&self) -> SeqNo {
+        self.versions.watermark().min(self.tree.get_highest_persisted_seqno().unwrap_or(0))
+    }
+
+    pub(super) fn begin_write(&self) -> EngineWrite {
         EngineWrite { before: self.now(), seqno: self.seqno.next() }
     }
 
@@ -124,7 +152,11 @@ impl Engine {
 
     /// Seals the write buffer, to be flushed to a table. The checkpoint must be durable in the log already.
     pub(super) fn seal(&self, checkpoint: &Checkpoint) {
-        self.begin_write().put(record::CHECKPOINT, Some(&format::checkpoint::encode(checkpoint)));
+        let write = self.begin_write();
+        if let Some(usage) = self.files.save() {
+            write.put(record::FILE_USAGE, Some(&usage));
+        }
+        write.put(record::CHECKPOINT, Some(&format::checkpoint::encode(checkpoint)));
         self.replace_buffer(Some(checkpoint.position));
     }
 
@@ -137,6 +169,7 @@ impl Engine {
         let buffer = self.buffer();
         if buffer.record_count() > 0 {
             self.versions.add_buffer(WriteBuffer::with_capacity(self.write_buffer_bytes));
+            self.pointed_bytes.store(0, Relaxed);
             self.compactor.flush(SealedBuffer { buffer, position });
         }
     }

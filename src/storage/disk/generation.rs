@@ -130,7 +130,7 @@ impl KeyStore {
 }
 
 impl FileRemover {
-    fn begin(&self, work: impl FnOnce() + Send + 'static) {
+    pub(super) fn begin(&self, work: impl FnOnce() + Send + 'static) {
         match thread::Builder::new().name("remove".to_owned()).spawn(work) {
             Ok(thread) => {
                 let mut threads = self.threads();
@@ -138,7 +138,7 @@ impl FileRemover {
                 threads.extract_if(.., |thread| thread.is_finished()).for_each(join);
                 threads.push(thread);
             }
-            Err(error) => tracing::warn!("an unused directory of keys stays until a restart: {error}"),
+            Err(error) => tracing::warn!("unused files stay until a restart: {error}"),
         }
     }
 

@@ -6,20 +6,20 @@ use std::collections::BTreeMap;
 use super::record;
 use crate::replica::{Key, KeySummary};
 
-/// For each written key that is or was in an index, its summary before the first and after the last write.
+/// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
 #[derive(Default)]
 pub(super) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
 
 impl IndexChanges {
     pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
-        if [before, after].iter().any(|summary| is_conflict(summary) || summary.removal.is_some()) {
+        if [before, after].iter().any(|summary| may_be_out_of_line(summary) || summary.removal.is_some()) {
             self.0.entry(key.clone()).or_insert((before, after)).1 = after;
         }
     }
 
-    /// Whether a key has a conflict before or after the writes.
-    pub(super) fn has_conflict(&self, key: &str) -> bool {
-        self.0.get(key).is_some_and(|(before, after)| is_conflict(before) || is_conflict(after))
+    /// Whether a key may have out-of-line values before or after the writes.
+    pub(super) fn may_be_out_of_line(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|(before, after)| may_be_out_of_line(before) || may_be_out_of_line(after))
     }
 
     /// The changed records; `None` removes one.
@@ -45,4 +45,8 @@ impl IndexChanges {
 
 fn is_conflict(summary: &KeySummary) -> bool {
     summary.values > 1
+}
+
+fn may_be_out_of_line(summary: &KeySummary) -> bool {
+    is_conflict(summary) || summary.has_large_value
 }

@@ -14,6 +14,7 @@
 //!
 //! No other process may open the directory or change its files.
 
+mod commits;
 mod compactor;
 mod directory;
 mod directory_builder;
@@ -25,6 +26,7 @@ mod indexes;
 mod only_dots;
 mod out_of_line;
 mod read_versions;
+mod reclaim;
 mod record;
 mod recovery;
 mod replayed;
@@ -33,6 +35,7 @@ mod state_transfer;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod value_files;
 mod versioned_cache;
 mod write_buffer;
 
@@ -42,29 +45,28 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use indexmap::IndexMap;
 
-use self::directory::{BASE_FORMAT, EXTENDED_FORMAT, LockedDirectory};
-use self::engine::{CommitChanges, Engine};
+use self::commits::{CommitState, base};
+use self::directory::{BASE_FORMAT, LockedDirectory};
+use self::engine::Engine;
 use self::generation::{FileRemover, Generations, KeyStore};
-use self::indexes::IndexChanges;
+use self::reclaim::Reclaimer;
 use self::snapshot::DiskSnapshot;
 use self::state_transfer::{DiskStateBuilder, SharedParts};
 use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files;
-use super::oplog::{self, Appender, OpLog};
+use super::oplog;
 use super::{
     BatchLimit, DiskSpace, Holds, LogHold, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState, Snapshot,
     StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
 };
-use crate::causality::{Ancestry, VersionVector};
-use crate::format::base::Base;
+use crate::causality::VersionVector;
 use crate::replica::{
-    Append, Checkpoint, InstalledState, KeyStates, KeyUpdate, OpRange, Recovered, SiblingDots, Siblings, Unreadable,
+    Append, Checkpoint, InstalledState, KeyStates, OpRange, Recovered, SiblingDots, Siblings, Unreadable,
 };
 
 const STORE: &str = "store";
@@ -121,20 +123,8 @@ pub struct DiskStorage {
     shared: SharedParts,
     commits: Mutex<CommitState>,
     generations: Generations,
+    is_cut_off: AtomicBool,
     path: PathBuf,
-}
-
-/// What a commit needs and changes. Its lock puts commits in order.
-struct CommitState {
-    appender: Appender,
-    keys: Arc<KeyStore>,
-    /// As of the last commit.
-    checkpoint: Checkpoint,
-    ancestry: Ancestry,
-    /// The version vector of the ops that the state includes but the log does not have.
-    floor: VersionVector,
-    /// Whether a commit failed. What is on disk is then unknown, so nothing may follow.
-    failed: bool,
 }
 
 impl DiskStorage {
@@ -174,9 +164,17 @@ impl DiskStorage {
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
         let shared = SharedParts { log, holds: Holds::default(), published, newest };
-        let commits = Mutex::new(CommitState { appender, keys, checkpoint, ancestry, floor, failed: false });
+        let commits = Mutex::new(CommitState {
+            appender,
+            keys,
+            checkpoint,
+            ancestry,
+            floor,
+            failed: false,
+            reclaimer: Reclaimer::default(),
+        });
         let path = path.to_owned();
-        Ok((Self { log_id, shared, commits, generations, path }, recovered))
+        Ok((Self { log_id, shared, commits, generations, is_cut_off: false.into(), path }, recovered))
     }
 
     /// Locks out commits. Fails if an earlier commit failed.
@@ -191,97 +189,11 @@ impl DiskStorage {
     }
 }
 
-impl CommitState {
-    fn write(&mut self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        let Self { appender, keys, checkpoint: before, ancestry, floor, .. } = self;
-        keys.engine().compactor.wait_for_room()?;
-        if appends.iter().any(|append| append.op.is_extended()) {
-            keys.engine().directory.raise_format(EXTENDED_FORMAT).map_err(StorageError::Log)?;
-        }
-        let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
-        // Readers don't see the changes before the next snapshot is published.
-        if change(keys, appends, checkpoint) {
-            keys.engine().seal(checkpoint);
-        }
-        appends.iter().for_each(|append| ancestry.insert(append.op.dot.origin, &append.op.parents));
-        *before = checkpoint.clone();
-        appender.publish(durable)
-    }
-
-    /// Continues the log after `position` in a new file. If that fails and the file may exist, no commit may follow.
-    fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
-        self.failed = true;
-        let outcome = self.appender.rotate(position, base);
-        self.failed = outcome.is_err() && self.appender.may_have_rotated(position);
-        outcome
-    }
-
-    /// Drops the runs of the log up to a position. Returns the new floor.
-    fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
-        let before = self.floor.clone();
-        let trimmed = log.trim(through);
-        self.ancestry.join(&mut self.floor, &log.first_vector());
-        match trimmed {
-            Err(error) if self.floor == before => return Err(error),
-            Err(error) => tracing::warn!("trimmed the op log only in part: {error}"),
-            Ok(()) => {}
-        }
-        Ok(self.floor.clone())
-    }
-
-    /// Replaces the state with a built one.
-    fn install(&mut self, builder: DiskStateBuilder, options: DiskOptions) -> Result<InstalledState, StorageError> {
-        let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.floor)?;
-        let keys = Arc::new(KeyStore::new(generation, options));
-        let (ancestry, floor) = (installed.ancestry.clone(), installed.floor.clone());
-        // From here on, a restart may find the new state.
-        keys.generation.stays(true);
-        if let Err(error) = self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
-            keys.generation.stays(self.failed);
-            return Err(error);
-        }
-        self.keys.generation.stays(false);
-        (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
-        Ok(installed)
-    }
-}
-
-/// The base of a log file that continues after this state.
-fn base(keys: &KeyStore, checkpoint: &Checkpoint, floor: &VersionVector) -> Base {
-    let Checkpoint { vector, hlc, .. } = checkpoint.clone();
-    Base { generation: keys.generation.number, vector, floor: floor.clone(), hlc, leaped: false }
-}
-
 impl Drop for DiskStorage {
     fn drop(&mut self) {
         // When the directory is opened again, no thread of this store may be at work in it.
         self.generations.removals.wait();
     }
-}
-
-/// Changes the keys in memory. Returns whether the write buffer is full.
-fn change(keys: &KeyStore, appends: &[Append], checkpoint: &Checkpoint) -> bool {
-    // If several ops write a key, only its last state counts.
-    let mut states = IndexMap::<&str, _>::with_capacity(appends.iter().map(|append| append.states.len()).sum());
-    let mut records = Vec::new();
-    let mut indexes = IndexChanges::default();
-    for Append { op, states: after, .. } in appends {
-        for KeyUpdate { key, before, siblings, .. } in after {
-            indexes.note(key, *before, siblings.summary());
-            states.insert(key, siblings);
-        }
-        if !op.parents.is_empty() {
-            records.push(record::ancestry(op.dot.origin, &op.parents));
-        }
-    }
-    for (key, siblings) in &states {
-        keys.hot.replace(key, checkpoint.position, siblings);
-        keys.only_dots.replace(key, siblings);
-    }
-    let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
-    keys.empty_ranges.written(checkpoint.position, written);
-    keys.empty_ranges.written(checkpoint.position, indexes.removals());
-    keys.engine().write(CommitChanges { states: states.into_iter().collect(), indexes, records })
 }
 
 /// Creates an empty store under a temporary name first, so that a store under its final name is always complete.
@@ -308,7 +220,7 @@ impl Storage for DiskStorage {
         // Reset only after success: it stays set if the engine panics.
         commits.failed = true;
         check_order(commits.appender.last_position(), appends, checkpoint)?;
-        commits.write(appends, checkpoint)?;
+        commits.write(appends, checkpoint, self.is_cut_off.load(Relaxed))?;
         self.publish(&commits);
         commits.failed = false;
         Ok(())
@@ -336,6 +248,7 @@ impl Storage for DiskStorage {
 
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
+        commits.reclaim(&self.shared.log, &self.generations.removals)?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
         if keys.engine().has_many_tombstones() {
             keys.engine().seal(checkpoint);
@@ -353,8 +266,13 @@ impl Storage for DiskStorage {
         commits.drop_log(&self.shared.log, wanted.min(flushed_position))
     }
 
-    fn has_many_tombstones(&self) -> bool {
-        self.shared.published.load().has_many_tombstones()
+    fn has_garbage(&self) -> bool {
+        let published = self.shared.published.load();
+        published.has_many_tombstones() || published.has_sparse_files(self.log_start())
+    }
+
+    fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Relaxed);
     }
 
     fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
@@ -364,6 +282,7 @@ impl Storage for DiskStorage {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
             let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
             commits.rotate(position, base)?;
+            return Ok(commits.floor.clone());
         }
         let CommitState { keys, checkpoint, .. } = &*commits;
         if keys.engine().compactor.checkpoints().1 < through {

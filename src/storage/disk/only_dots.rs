@@ -1,4 +1,4 @@
-//! The dot cache: for written keys with one value that never expires, the op that wrote it. A write that replaces the
+//! The dot cache: for written keys with one short value that never expires, the op that wrote it. A write that replaces the
 //! value need not know more.
 //!
 //! Only commits change the cache, and only the replica reads it, which always wants the newest state. So entries need no
@@ -18,7 +18,7 @@ use crate::replica::{KeySummary, SiblingDots, Siblings};
 /// The memory of a shard at its full size. Each slot has a control byte.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary of all cached keys.
-const PLAIN: KeySummary = KeySummary { values: 1, removal: None };
+const PLAIN: KeySummary = KeySummary { values: 1, removal: None, has_large_value: false };
 
 pub(super) struct OnlyDotCache {
     shards: Vec<Mutex<HashTable<CachedDot>>>,

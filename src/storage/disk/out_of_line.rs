@@ -1,80 +1,115 @@
-//! Out-of-line values: if a key has several siblings, large values are stored in records of their own. A write that
-//! adds a sibling then neither reads nor rewrites the others.
+//! Out-of-line values: those that a key's record does not contain. A write that keeps such a value neither reads nor
+//! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a key with several
+//! values stores the longer ones in records of their own.
 
-use std::collections::BTreeSet;
-
+use super::directory::OUT_OF_LINE_FORMAT;
 use super::engine::{Engine, EngineWrite};
-use super::indexes::IndexChanges;
 use super::read_versions::ReadVersion;
 use super::record;
+use super::value_files::NewPointers;
 use crate::causality::Dot;
-use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
+use crate::format::siblings::{KeyRecord, ValuePointer};
 use crate::replica::{Sibling, Siblings, Value};
 use crate::storage::StorageError;
 
 /// Smaller values stay in the key's record: another lookup would cost more than rewriting them.
 const MIN_BYTES: usize = 512;
 
-/// The siblings whose values belong out of line.
-fn out_of_line(key: &str, siblings: &Siblings) -> BTreeSet<Dot> {
-    // The key of a value's record contains the client's key, and the engine limits the length of keys.
-    let is_possible = siblings.value_count() > 1 && key.len() + record::VALUE_BYTES <= MAX_KEY_BYTES;
-    // Such a record does not name the kind of its value, and the summary of a key depends on its maps.
-    let is_large = |value: &Value| value.map().is_none() && value.size() >= MIN_BYTES;
-    let is_wanted = |sibling: &&Sibling| !sibling.has_value() || (is_possible && is_large(&sibling.value));
-    siblings.iter().filter(is_wanted).map(|sibling| sibling.dot).collect()
+fn wants_own_record(key: &str, sibling: &Sibling) -> bool {
+    // The key of a value's record contains the client's key, and the engine limits the length of keys. The record does
+    // not name the kind of its value, and the summary of a key depends on its maps.
+    key.len() + record::VALUE_BYTES <= MAX_KEY_BYTES
+        && sibling.value.map().is_none()
+        && sibling.value.size() >= MIN_BYTES
+}
+
+/// Iterates over the siblings whose values have records of their own.
+fn with_own_records(key: &KeyRecord) -> impl Iterator<Item = Dot> {
+    let missing = key.siblings.iter().filter(|sibling| !sibling.has_value()).map(|sibling| sibling.dot);
+    missing.filter(|dot| key.pointer(*dot).is_none())
 }
 
 impl Engine {
-    /// The record of a key with these siblings, or `None` without any. Also writes the values that become out of line,
-    /// and removes those that are no longer needed there.
-    pub(super) fn record_of(
+    /// Writes a key that may have out-of-line values, before or after the write.
+    pub(super) fn put_out_of_line(
         &self,
+        write: &EngineWrite,
         key: &str,
         siblings: &Siblings,
-        indexes: &IndexChanges,
+        new: &NewPointers,
+    ) -> Result<(), StorageError> {
+        let before = match self.key_record(&write.before, key) {
+            // Its old values stay in the store, unused.
+            Err(StorageError::Damaged { .. }) => KeyRecord::default(),
+            other => other?,
+        };
+        let pointers = siblings.dots().filter_map(|dot| new.get(&(dot, key)).copied().or(before.pointer(dot)));
+        self.replace_record(write, key, &before, siblings, pointers.collect());
+        Ok(())
+    }
+
+    /// Stores the value that the op `dot` wrote in the engine, if the key still points to it.
+    pub(super) fn replace_pointer(&self, key: &str, dot: Dot, value: &Value) -> Result<(), StorageError> {
+        let write = self.begin_write();
+        let before = self.key_record(&write.before, key)?;
+        if before.pointer(dot).is_some() {
+            let mut siblings: Vec<_> = before.siblings.iter().cloned().collect();
+            siblings.iter_mut().filter(|sibling| sibling.dot == dot).for_each(|sibling| sibling.value = value.clone());
+            let pointers = before.pointers.iter().filter(|pointer| pointer.dot != dot).copied();
+            self.replace_record(&write, key, &before, &Siblings::new(siblings), pointers.collect());
+        }
+        Ok(())
+    }
+
+    /// Writes a key's record, and adds and removes the records of its values.
+    fn replace_record(
+        &self,
         write: &EngineWrite,
-    ) -> Option<Vec<u8>> {
-        // Only keys with a conflict have values out of line.
-        if !indexes.has_conflict(key) {
-            return (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
-        }
-        let last = (siblings.value_count() == 1).then(|| self.whole(key, siblings, &write.before).ok()).flatten();
-        let siblings = last.as_ref().unwrap_or(siblings);
-        let (before, after) = (self.stored_out_of_line(key, &write.before), out_of_line(key, siblings));
-        if !after.is_empty() && !self.directory.allow_out_of_line() {
-            return Some(format::siblings::encode(siblings));
-        }
-        for Sibling { dot, value, .. } in siblings.iter().filter(|sibling| sibling.has_value()) {
-            if after.contains(dot) && !before.contains(dot) {
-                write.put(&record::value(*dot, key), Some(&value.bytes()));
+        key: &str,
+        before: &KeyRecord,
+        siblings: &Siblings,
+        pointers: Vec<ValuePointer>,
+    ) {
+        let mut unused: Vec<_> = with_own_records(before).collect();
+        let is_conflict = siblings.value_count() > 1;
+        let stored = siblings.iter().map(|sibling| {
+            let Sibling { dot, hlc, arrival, expiry, .. } = *sibling;
+            // The value may have moved into the record since the replica read the sibling.
+            let source = before.siblings.get(dot).filter(|_| !sibling.has_value()).unwrap_or(sibling);
+            let in_line = if pointers.iter().any(|pointer| pointer.dot == dot) {
+                None
+            } else if unused.contains(&dot) {
+                let last = (!is_conflict).then(|| self.value(&write.before, key, before, dot).ok()).flatten();
+                unused.retain(|other| *other != dot || last.is_some());
+                last
+            } else if is_conflict
+                && wants_own_record(key, source)
+                && self.directory.allow_out_of_line(OUT_OF_LINE_FORMAT)
+            {
+                write.put(&record::value(dot, key), Some(&source.value.bytes()));
+                None
+            } else {
+                Some(source.value.clone())
+            };
+            match in_line {
+                Some(value) => Sibling { dot, hlc, arrival, expiry, value },
+                None => Sibling { expiry, ..Sibling::without_value(dot, hlc, arrival) },
             }
-        }
-        for dot in before.difference(&after) {
-            write.put(&record::value(*dot, key), None);
-        }
-        (!siblings.is_empty()).then(|| format::siblings::encode_without(siblings, &after))
-    }
-
-    /// The siblings whose values are out of line before the write `seqno`. Empty if the key's record is damaged: its
-    /// old values then stay in the store, unused.
-    fn stored_out_of_line(&self, key: &str, version: &ReadVersion) -> BTreeSet<Dot> {
-        let stored = self.get(version, key.as_bytes()).ok().flatten();
-        let stored = stored.and_then(|bytes| format::siblings::decode_stored(&bytes).ok()).unwrap_or_default();
-        stored.iter().filter(|sibling| !sibling.has_value()).map(|sibling| sibling.dot).collect()
-    }
-
-    /// The siblings with all their values, as they are before the write `seqno`.
-    fn whole(&self, key: &str, siblings: &Siblings, version: &ReadVersion) -> Result<Siblings, StorageError> {
-        let whole = siblings.iter().map(|sibling| match sibling.has_value() {
-            true => Ok(sibling.clone()),
-            false => Ok(Sibling { value: self.value(key, sibling.dot, version)?, ..sibling.clone() }),
         });
-        whole.collect::<Result<Vec<_>, _>>().map(Siblings::new)
+        let after = KeyRecord { siblings: Siblings::new(stored.collect()), pointers };
+        for dot in unused {
+            write.put(&record::value(dot, key), None);
+        }
+        self.files.count(&before.pointers, &after.pointers, write.seqno);
+        write.put(key.as_bytes(), (!siblings.is_empty()).then(|| after.encode()).as_deref());
     }
 
-    fn value(&self, key: &str, dot: Dot, version: &ReadVersion) -> Result<Value, StorageError> {
+    /// Reads an out-of-line value.
+    fn value(&self, version: &ReadVersion, key: &str, stored: &KeyRecord, dot: Dot) -> Result<Value, StorageError> {
+        if let Some(pointer) = stored.pointer(dot) {
+            return self.files.read(key, pointer);
+        }
         let bytes = self.get(version, &record::value(dot, key))?;
         let bytes = bytes.ok_or_else(|| damaged(key, format!("the value of {dot} is missing")))?;
         Ok(Value::from_bytes(&bytes))
@@ -87,28 +122,39 @@ impl Engine {
 
     /// The siblings of a key, with all their values.
     pub(super) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
-        let siblings = self.siblings_in_line(version, key)?;
-        self.track_damage(self.with_values(version, key, siblings))
+        let stored = self.key_record(version, key)?;
+        self.track_damage(self.with_values(version, key, stored))
     }
 
-    fn with_values(&self, version: &ReadVersion, key: &str, siblings: Siblings) -> Result<Siblings, StorageError> {
-        if siblings.iter().all(Sibling::has_value) { Ok(siblings) } else { self.whole(key, &siblings, version) }
+    fn with_values(&self, version: &ReadVersion, key: &str, stored: KeyRecord) -> Result<Siblings, StorageError> {
+        if stored.siblings.iter().all(Sibling::has_value) {
+            return Ok(stored.siblings);
+        }
+        let whole = stored.siblings.iter().map(|sibling| match sibling.has_value() {
+            true => Ok(sibling.clone()),
+            false => Ok(Sibling { value: self.value(version, key, &stored, sibling.dot)?, ..sibling.clone() }),
+        });
+        whole.collect::<Result<Vec<_>, _>>().map(Siblings::new)
     }
 
     /// The siblings of a key, without their out-of-line values.
     pub(super) fn siblings_in_line(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+        Ok(self.key_record(version, key)?.siblings)
+    }
+
+    fn key_record(&self, version: &ReadVersion, key: &str) -> Result<KeyRecord, StorageError> {
         if key.len() > MAX_KEY_BYTES {
-            return Ok(Siblings::default());
+            return Ok(KeyRecord::default());
         }
         match self.get(version, key.as_bytes())? {
             Some(record) => self.track_damage(decode(key, &record)),
-            None => Ok(Siblings::default()),
+            None => Ok(KeyRecord::default()),
         }
     }
 }
 
-fn decode(key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
-    format::siblings::decode_stored(record).map_err(|error| damaged(key, error))
+fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError> {
+    KeyRecord::decode(record).map_err(|error| damaged(key, error))
 }
 
 fn damaged(key: &str, problem: impl std::fmt::Display) -> StorageError {

@@ -15,6 +15,8 @@ use crate::storage::StorageError;
 pub(super) const CONFLICTS: &[u8] = &[0xfe];
 /// The key of the checkpoint.
 pub(super) const CHECKPOINT: &[u8] = b"\xffcheckpoint";
+/// The key of the usage of all [value files](super::value_files).
+pub(super) const FILE_USAGE: &[u8] = b"\xfffiles";
 /// Prefix of an origin, in big endian.
 pub(super) const ANCESTRY: &[u8] = b"\xffancestry/";
 

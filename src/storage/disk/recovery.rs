@@ -95,7 +95,8 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
 
 impl<F: Fn() -> io::Result<()>> Recovery<'_, F> {
     fn write(&mut self) -> Result<(), StorageError> {
-        if self.redo.write()? {
+        self.redo.write()?;
+        if self.engine.is_full() {
             (self.before_files)().map_err(StorageError::Log)?;
             self.engine.seal(&self.recovered.checkpoint);
         }

@@ -50,14 +50,14 @@ impl<'a> ReplayedChanges<'a> {
         Ok(())
     }
 
-    /// Writes the changes, once there is room. Returns whether the write buffer is full.
-    pub(super) fn write(&mut self) -> Result<bool, StorageError> {
+    /// Writes the changes, once there is room.
+    pub(super) fn write(&mut self) -> Result<(), StorageError> {
         self.engine.compactor.wait_for_room()?;
         let states = std::mem::take(&mut self.states);
         let states = states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         let (indexes, records) = (std::mem::take(&mut self.indexes), std::mem::take(&mut self.records));
-        let is_full = self.engine.write(CommitChanges { states, indexes, records });
+        self.engine.write(CommitChanges { states, indexes, records, ..CommitChanges::default() })?;
         (self.version, self.ops) = (self.engine.now(), 0);
-        Ok(is_full)
+        Ok(())
     }
 }

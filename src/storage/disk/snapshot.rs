@@ -60,6 +60,11 @@ impl DiskSnapshot {
         self.full_compactions != engine.compactor.full_compactions() || engine.has_many_tombstones()
     }
 
+    /// Whether there are value files to free, with a log that starts after `log_start`.
+    pub(super) fn has_sparse_files(&self, log_start: u64) -> bool {
+        !self.keys.engine().files.sparse(log_start).is_empty()
+    }
+
     /// The position of the last op that it includes.
     pub(super) fn position(&self) -> u64 {
         self.position

@@ -10,7 +10,6 @@ use std::sync::{Arc, MutexGuard};
 use arc_swap::ArcSwap;
 
 use super::CommitState;
-use super::directory::EXTENDED_FORMAT;
 use super::engine::{CommitChanges, Engine};
 use super::generation::{Generation, Generations};
 use super::indexes::IndexChanges;
@@ -74,7 +73,7 @@ impl DiskStateBuilder {
         let generation = generations.create(number)?;
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
-        generation.engine().write(CommitChanges { records, ..CommitChanges::default() });
+        generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
         Ok(Self { generation, incoming, own, hold, shared })
     }
 
@@ -113,8 +112,8 @@ impl DiskStateBuilder {
             redo.op(&op, |entry, siblings| incoming.apply(*position, &op, entry, siblings))?;
             incoming.advance(&op);
         }
-        let is_full = redo.write()?;
-        seal_if_full(engine, is_full)
+        redo.write()?;
+        seal_if_full(engine)
     }
 
     /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `floor`.
@@ -143,7 +142,7 @@ impl StateBuilder for DiskStateBuilder {
         self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
         if keys.iter().any(|(_, siblings)| siblings.is_extended()) {
-            self.generation.engine().directory.raise_format(EXTENDED_FORMAT).map_err(StorageError::Log)?;
+            self.generation.engine().directory.allow_extended().map_err(StorageError::Log)?;
         }
         let is_behind = |key: &str| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.keys_after(self.incoming.through())).into_iter().flatten();
@@ -181,15 +180,15 @@ impl PendingKeys<'_> {
         self.states.iter().for_each(|(key, siblings)| indexes.note(key, KeySummary::default(), siblings.summary()));
         let states = self.states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         self.engine.compactor.wait_for_room()?;
-        let is_full = self.engine.write(CommitChanges { states, indexes, ..CommitChanges::default() });
+        self.engine.write(CommitChanges { states, indexes, ..CommitChanges::default() })?;
         self.states.clear();
-        seal_if_full(self.engine, is_full)
+        seal_if_full(self.engine)
     }
 }
 
 /// Seals the write buffer if the last write has filled it.
-fn seal_if_full(engine: &Engine, is_full: bool) -> Result<(), StorageError> {
-    if is_full {
+fn seal_if_full(engine: &Engine) -> Result<(), StorageError> {
+    if engine.is_full() {
         // Two buffers are enough, because the present state has its own.
         engine.compactor.wait_for_flush()?;
         engine.seal_without_checkpoint();

@@ -183,6 +183,11 @@ impl WriteBuffer {
         (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
     }
 
+    /// Whether a write came late enough to be in this buffer.
+    pub(super) fn has_write(&self, seqno: SeqNo) -> bool {
+        self.content().records.first().is_some_and(|first| first.seqno <= seqno)
+    }
+
     pub(super) fn record_count(&self) -> usize {
         self.content().records.len()
     }

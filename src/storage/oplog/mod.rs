@@ -15,6 +15,7 @@
 //! fails. Otherwise the record belongs to the last commit, which was never acknowledged. Opening removes that commit.
 //! (Damage to the very last commit looks the same.)
 
+mod file_reader;
 mod index;
 mod opening;
 mod read;
@@ -33,6 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+pub(super) use self::file_reader::LogFileReader;
 use self::index::{LogIndex, LogPlace};
 pub(super) use self::opening::open;
 pub(super) use self::record::CommitRecord;
@@ -48,6 +50,8 @@ use crate::replica::{Append, Checkpoint};
 
 /// How far files are filled with zeros ahead of the last commit.
 const PREALLOCATE_BYTES: u64 = 1 << 20;
+/// After a commit of this size, the file is not filled: writing each byte twice would cost more than the syncs save.
+const LARGE_COMMIT_BYTES: usize = 64 << 10;
 
 /// The committed part of the log, for readers.
 #[derive(Debug)]
@@ -98,7 +102,24 @@ pub(super) struct Appender {
 #[must_use]
 pub(super) struct DurableCommit {
     ops: Vec<(StoredOp, LogPlace)>,
+    segment: Arc<Segment>,
     end: u64,
+}
+
+impl DurableCommit {
+    /// Returns the file that has the commit: the position of its first op, and its path.
+    pub(super) fn file(&self) -> (u64, &Path) {
+        (self.segment.first, &self.segment.path)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.ops.iter().map(|(op, _)| op.bytes.len()).sum()
+    }
+
+    /// Iterates over the offsets in that file at which the `format::op` bytes of the ops begin.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = u64> {
+        self.ops.iter().map(|(op, place)| place.offset + record::bytes_before(op) as u64)
+    }
 }
 
 /// Receives what the log holds, commit by commit.
@@ -266,14 +287,14 @@ impl Appender {
         record::write_commit(&mut self.buffer, salt, &CommitRecord { start: self.end, position, hlc, totals });
         self.write().map_err(StorageError::Log)?;
         self.next = position + 1;
-        Ok(DurableCommit { ops, end: self.end })
+        Ok(DurableCommit { ops, segment: self.segment.clone(), end: self.end })
     }
 
     fn write(&mut self) -> io::Result<()> {
         let Segment { file, .. } = &*self.segment;
         file.write_all_at(&self.buffer, self.end)?;
         self.end += self.buffer.len() as u64;
-        if self.end > self.preallocated {
+        if self.end > self.preallocated && self.buffer.len() < LARGE_COMMIT_BYTES {
             self.preallocated = self.end + PREALLOCATE_BYTES;
             file.write_all_at(&vec![0; PREALLOCATE_BYTES as usize], self.end)?;
         }

@@ -54,7 +54,7 @@ pub(in crate::storage) fn open(
     Ok((appender, log))
 }
 
-fn open_segment(path: &Path, first: u64) -> Result<Segment, StorageError> {
+pub(super) fn open_segment(path: &Path, first: u64) -> Result<Segment, StorageError> {
     let segment = Segment::open(path, first).map_err(StorageError::Log)?;
     segment.ok_or_else(|| StorageError::damaged("the op log", format!("{} is not a valid segment", path.display())))
 }

@@ -58,6 +58,12 @@ pub(super) fn write_op(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
     });
 }
 
+/// Returns how many bytes of an op's record come before the op.
+pub(super) fn bytes_before(op: &StoredOp) -> usize {
+    let sums = if op.sums.is_empty() { 0 } else { size_of::<u32>() + op.sums.len() * size_of::<SumBytes>() };
+    HEADER_BYTES + size_of_val(&OP) + size_of_val(&op.position) + sums
+}
+
 fn write_sum(buffer: &mut Vec<u8>, &EntrySum { entry, sum, previous }: &EntrySum) {
     let numbers = |Dot { origin, counter }| [origin.node.0.into(), origin.incarnation.0, counter];
     let [latest, newest] = previous.map_or([[0; 3]; 2], |dots| dots.map(numbers));

@@ -84,12 +84,8 @@ impl Segment {
     pub(super) fn delete(&self) -> io::Result<()> {
         // The segment goes last: a start can read one without a summary, but would never delete a summary without its
         // segment.
-        for path in [self.summary_path(), self.path.clone()] {
-            match fs::remove_file(path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
+        files::remove_file(&self.summary_path())?;
+        files::remove_file(&self.path)?;
         self.path.parent().map_or(Ok(()), files::sync_dir)
     }
 

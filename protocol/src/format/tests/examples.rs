@@ -12,6 +12,7 @@ use crate::format::report::{
     DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport, UnknownMember,
     WriteReceipt,
 };
+use crate::format::siblings::{KeyRecord, ValuePointer};
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
     Checkpoint, Echo, Entry, Expiry, Key, Map, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Sibling,
@@ -85,6 +86,17 @@ pub(super) fn stored_siblings() -> Siblings {
     Siblings::new(siblings().iter().map(without_value).collect())
 }
 
+pub(super) fn key_record() -> KeyRecord {
+    let pointer = ValuePointer {
+        dot: dot(1, 0x1111_2222_3333_4444, 7),
+        file: 1,
+        offset: 200,
+        length: 70_000,
+        checksum: 0xdead_beef,
+    };
+    KeyRecord { siblings: stored_siblings(), pointers: vec![pointer] }
+}
+
 pub(super) fn checkpoint() -> Checkpoint {
     let totals = Totals { keys: 10, conflicts: 2, siblings: 13 };
     Checkpoint { vector: vector(), position: 42, hlc: Hlc(0x0197_1234_5678_0003), totals }
@@ -103,6 +115,7 @@ pub(super) fn identity() -> StoredIdentity {
         log: 0x1065_1065_1065_1065,
         began_empty: false,
         peer_versions: Default::default(),
+        is_plain: false,
     }
 }
 

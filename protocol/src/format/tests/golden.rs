@@ -7,8 +7,11 @@ use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
-use crate::format::{ancestry, base, checkpoint, identity, message, op, report, siblings, state_transfer, token};
-use crate::replica::{Protocol, Push, PushAnswer, Statement, Value};
+use crate::format::siblings::KeyRecord;
+use crate::format::{
+    FormatError, ancestry, base, checkpoint, file_usage, identity, message, op, report, siblings, state_transfer, token,
+};
+use crate::replica::{Protocol, Push, PushAnswer, Siblings, Statement, Value};
 
 macro_rules! golden {
     ($name:ident, $value:expr, $encode:expr, $decode:expr) => {
@@ -25,18 +28,18 @@ macro_rules! golden {
     };
 }
 
+fn stored_siblings_of(bytes: &[u8]) -> Result<Siblings, FormatError> {
+    KeyRecord::decode(bytes).map(|record| record.siblings)
+}
+
 golden!(op, examples::op(), op::encode, op::decode);
 golden!(plain_op, examples::plain_op(), op::encode, op::decode);
 golden!(siblings, examples::siblings(), siblings::encode, siblings::decode);
-golden!(
-    stored_siblings,
-    "directory5",
-    examples::stored_siblings(),
-    |siblings: &_| siblings::encode_without(siblings, &[examples::dot(1, 0x1111_2222_3333_4444, 7)].into()),
-    siblings::decode_stored
-);
+golden!(stored_siblings, "directory5", examples::stored_siblings(), siblings::encode, stored_siblings_of);
+golden!(key_record, "directory7", examples::key_record(), KeyRecord::encode, KeyRecord::decode);
+golden!(file_usage, "directory7", [(1, 70_000), (4_097, 16_384)].into(), file_usage::encode, file_usage::decode);
 golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
-golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, siblings::decode_stored);
+golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);

@@ -92,8 +92,17 @@ proptest! {
     }
 
     #[test]
-    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64) {
-        let identity = identity::StoredIdentity { format, cluster, node: crate::causality::NodeId(node), log, began_empty: false, peer_versions: Default::default() };
+    fn values_are_found_in_the_bytes_of_their_op(op in any_op()) {
+        let bytes = op::encode(&op);
+        for (entry, end) in op.entries.iter().zip(op::value_ends(&op)) {
+            let value = entry.value.as_ref().filter(|value| value.map().is_none() && value.counter().is_none());
+            prop_assert!(value.is_none_or(|value| bytes[..end].ends_with(&value.bytes())));
+        }
+    }
+
+    #[test]
+    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_plain: bool) {
+        let identity = identity::StoredIdentity { format, cluster, node: crate::causality::NodeId(node), log, began_empty: false, peer_versions: Default::default(), is_plain };
         prop_assert_eq!(identity::decode(&identity::encode(&identity)), Ok(identity));
     }
 

@@ -16,7 +16,7 @@ fn put(store: &DiskStorage, log: &mut Log, value: Option<&str>) {
 
 /// Does what a node does every second.
 fn trim(store: &DiskStorage) {
-    if store.has_many_tombstones() {
+    if store.has_garbage() {
         store.trim(0).unwrap();
     }
 }
@@ -31,11 +31,11 @@ fn many_tombstones_are_dropped() {
         put(&store, &mut log, Some("v"));
         trim(&store);
         put(&store, &mut log, None);
-        assert!(store.has_many_tombstones());
+        assert!(store.has_garbage());
         trim(&store);
         keys(&store).engine().compactor.wait_for_full_compaction().unwrap();
         trim(&store);
-        assert!(!store.has_many_tombstones());
+        assert!(!store.has_garbage());
     }
     let kept = store.snapshot().unwrap().keys("", None, 9).unwrap();
     assert_eq!(kept.iter().map(|(key, _)| &**key).collect::<Vec<_>>(), ["stays"]);

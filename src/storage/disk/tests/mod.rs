@@ -19,7 +19,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::causality::NodeId;
+use crate::causality::{Ancestry, NodeId};
 use crate::format::frame;
 use crate::format::identity::{self, StoredIdentity};
 use crate::storage::conformance::{ALL, Log, OnDisk, Subject, identity, origin, range, values};
@@ -146,17 +146,18 @@ fn the_directory_of_another_node_or_cluster_is_refused() {
 fn a_newer_format_is_refused() {
     let directory = written();
     let newer = StoredIdentity {
-        format: directory::EXTENDED_FORMAT + 1,
+        format: directory::NEWEST_FORMAT + 1,
         cluster: "causeway".to_owned(),
         node: NodeId(0),
         log: 7,
         began_empty: false,
         peer_versions: Default::default(),
+        is_plain: false,
     };
-    for bytes in [identity::encode(&newer), frame::seal(directory::EXTENDED_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
+    for bytes in [identity::encode(&newer), frame::seal(directory::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
-        assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 7, newest: 6, .. }));
+        assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 8, newest: 7, .. }));
         assert_eq!(contents(&path(&directory)), before);
     }
 }
@@ -172,6 +173,7 @@ fn an_old_format_is_refused() {
             log: 7,
             began_empty: false,
             peer_versions: Default::default(),
+            is_plain: false,
         };
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
         let refusal = refusal(&path(&directory));
@@ -209,12 +211,13 @@ fn a_file_in_its_place_is_an_error() {
 #[test]
 fn a_first_start_that_was_cut_off_is_begun_again() {
     let whole_identity = identity::encode(&StoredIdentity {
-        format: directory::EXTENDED_FORMAT,
+        format: directory::NEWEST_FORMAT,
         cluster: "causeway".to_owned(),
         node: NodeId(0),
         log: 7,
         began_empty: false,
         peer_versions: Default::default(),
+        is_plain: false,
     });
     let begun: [(&str, &[u8]); 6] = [
         ("lock", b""),

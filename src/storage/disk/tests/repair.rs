@@ -109,7 +109,9 @@ fn what_neither_the_log_nor_the_peer_has_is_not_given_up() {
     builder.put(had, None).unwrap();
     flip_in_files(&path(&directory).join("store/log"), "third key");
     assert!(matches!(builder.replay_log(), Err(StorageError::Damaged { .. })));
-    store.drop_damaged_log().unwrap();
+    for _ in 0..2 {
+        store.drop_damaged_log().unwrap();
+    }
     assert!(matches!(store.install(builder), Err(StorageError::Unfit(_))));
     assert_eq!(held(&store), expected(&["first key", "second key", "third key"]));
     assert_eq!(store.commits.lock().unwrap().checkpoint, log.checkpoint);
@@ -127,6 +129,9 @@ fn a_damaged_log_is_given_up_and_the_keys_stay() {
         flip_in_files(&path(&directory).join("store/log"), damaged);
         assert!(matches!(store.ops(&[range(OWN, 1, 3)], ALL), Err(StorageError::Damaged { .. })));
         assert!(store.damage().log && !store.damage().keys);
+        if left == 0 {
+            assert!(store.drop_damaged_log().unwrap().is_empty(), "peers may still get the newest ops");
+        }
         let floor = store.drop_damaged_log().unwrap();
         assert_eq!(floor, [OWN.dot(3 - left)].into_iter().collect());
         assert!(!store.damage().log);

@@ -1,9 +1,10 @@
 //! Write buffers and tables together behave like one sorted map with snapshots.
 
+use super::engine::CommitChanges;
 use super::*;
 
 fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
-    engine.write(CommitChanges { records: vec![(key.to_vec(), value)], ..CommitChanges::default() });
+    engine.write(CommitChanges { records: vec![(key.to_vec(), value)], ..CommitChanges::default() }).unwrap();
 }
 
 /// Keys that are prefixes of each other, differ only in zeros at their end, or only after many bytes.

@@ -1,0 +1,159 @@
+//! The changes of a store, one at a time: commits, and the work between them.
+
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+
+use super::directory::POINTER_FORMAT;
+use super::engine::CommitChanges;
+use super::generation::{FileRemover, KeyStore};
+use super::indexes::IndexChanges;
+use super::reclaim::Reclaimer;
+use super::state_transfer::DiskStateBuilder;
+use super::value_files::{self, NewPointers};
+use super::{DiskOptions, record};
+use crate::causality::{Ancestry, VersionVector};
+use crate::format::base::Base;
+use crate::replica::{Append, Checkpoint, InstalledState, KeyUpdate};
+use crate::storage::StorageError;
+use crate::storage::oplog::{Appender, OpLog};
+
+/// For each byte that it appends, a commit reads so many of the value files that are to be freed. So files are freed
+/// faster than they are written.
+const RECLAIMED_PER_BYTE: usize = 2;
+const RECLAIMED_PER_TRIM_BYTES: usize = 16 << 20;
+
+/// What a commit needs and changes. Its lock puts commits in order.
+pub(super) struct CommitState {
+    pub(super) appender: Appender,
+    pub(super) keys: Arc<KeyStore>,
+    /// As of the last commit.
+    pub(super) checkpoint: Checkpoint,
+    pub(super) ancestry: Ancestry,
+    /// The version vector of the ops that the state includes but the log does not have.
+    pub(super) floor: VersionVector,
+    /// Whether a commit failed. What is on disk is then unknown, so nothing may follow.
+    pub(super) failed: bool,
+    pub(super) reclaimer: Reclaimer,
+}
+
+impl CommitState {
+    pub(super) fn write(
+        &mut self,
+        appends: &[Append],
+        checkpoint: &Checkpoint,
+        is_cut_off: bool,
+    ) -> Result<(), StorageError> {
+        let Self { reclaimer, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
+        keys.engine().compactor.wait_for_room()?;
+        if appends.iter().any(|append| append.op.is_extended()) {
+            keys.engine().directory.allow_extended().map_err(StorageError::Log)?;
+        }
+        let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
+        let engine = keys.engine();
+        let mut pointers = if is_cut_off { NewPointers::new() } else { value_files::pointers(appends, &durable) };
+        let may_point = || engine.directory.allow_out_of_line(POINTER_FORMAT) && engine.files.link(&durable);
+        if !pointers.is_empty() && !may_point() {
+            pointers.clear();
+        }
+        // Readers don't see the changes before the next snapshot is published.
+        reclaimer.advance(engine, RECLAIMED_PER_BYTE * durable.bytes());
+        change(keys, appends, checkpoint, pointers)?;
+        if engine.is_full() {
+            engine.seal(checkpoint);
+        }
+        appends.iter().for_each(|append| ancestry.insert(append.op.dot.origin, &append.op.parents));
+        *before = checkpoint.clone();
+        appender.publish(durable)
+    }
+
+    /// Does a part of the work that frees value files.
+    pub(super) fn reclaim(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
+        let engine = self.keys.engine();
+        engine.compactor.wait_for_room()?;
+        self.reclaimer.plan(engine, log.start(), &self.checkpoint, remover);
+        self.reclaimer.advance(engine, RECLAIMED_PER_TRIM_BYTES);
+        if engine.is_full() {
+            engine.seal(&self.checkpoint);
+        }
+        Ok(())
+    }
+
+    /// Continues the log after `position` in a new file. If that fails and the file may exist, no commit may follow.
+    pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
+        self.failed = true;
+        let outcome = self.appender.rotate(position, base);
+        self.failed = outcome.is_err() && self.appender.may_have_rotated(position);
+        outcome
+    }
+
+    /// Drops the runs of the log up to a position. Returns the new floor.
+    pub(super) fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
+        let before = self.floor.clone();
+        let trimmed = log.trim(through);
+        self.ancestry.join(&mut self.floor, &log.first_vector());
+        match trimmed {
+            Err(error) if self.floor == before => return Err(error),
+            Err(error) => tracing::warn!("trimmed the op log only in part: {error}"),
+            Ok(()) => {}
+        }
+        Ok(self.floor.clone())
+    }
+
+    /// Replaces the state with a built one.
+    pub(super) fn install(
+        &mut self,
+        builder: DiskStateBuilder,
+        options: DiskOptions,
+    ) -> Result<InstalledState, StorageError> {
+        let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.floor)?;
+        let keys = Arc::new(KeyStore::new(generation, options));
+        let (ancestry, floor) = (installed.ancestry.clone(), installed.floor.clone());
+        // From here on, a restart may find the new state.
+        keys.generation.stays(true);
+        if let Err(error) = self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
+            keys.generation.stays(self.failed);
+            return Err(error);
+        }
+        self.keys.generation.stays(false);
+        self.reclaimer = Reclaimer::default();
+        (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
+        Ok(installed)
+    }
+}
+
+/// The base of a log file that continues after this state.
+pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, floor: &VersionVector) -> Base {
+    let Checkpoint { vector, hlc, .. } = checkpoint.clone();
+    Base { generation: keys.generation.number, vector, floor: floor.clone(), hlc, leaped: false }
+}
+
+/// Changes the keys in memory.
+fn change<'a>(
+    keys: &KeyStore,
+    appends: &'a [Append],
+    checkpoint: &Checkpoint,
+    pointers: NewPointers<'a>,
+) -> Result<(), StorageError> {
+    // If several ops write a key, only its last state counts.
+    let mut states = IndexMap::<&str, _>::with_capacity(appends.iter().map(|append| append.states.len()).sum());
+    let mut records = Vec::new();
+    let mut indexes = IndexChanges::default();
+    for Append { op, states: after, .. } in appends {
+        for KeyUpdate { key, before, siblings, .. } in after {
+            indexes.note(key, *before, siblings.summary());
+            states.insert(key, siblings);
+        }
+        if !op.parents.is_empty() {
+            records.push(record::ancestry(op.dot.origin, &op.parents));
+        }
+    }
+    for (key, siblings) in &states {
+        keys.hot.replace(key, checkpoint.position, siblings);
+        keys.only_dots.replace(key, siblings);
+    }
+    let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
+    keys.empty_ranges.written(checkpoint.position, written);
+    keys.empty_ranges.written(checkpoint.position, indexes.removals());
+    keys.engine().write(CommitChanges { states: states.into_iter().collect(), indexes, pointers, records })
+}
