@@ -4,8 +4,9 @@ use anyhow::Result;
 
 use crate::bench::Bench;
 use crate::load::{Amount, Outcome, Pace, Workload, run};
-use crate::process::{Usage, own_cpu_seconds, until_idle};
+use crate::process::{own_cpu_seconds, until_idle};
 use crate::report::Row;
+use crate::usage::Usage;
 
 pub struct Contender {
     pub name: String,
@@ -55,15 +56,9 @@ pub fn measure(
     row.add("ops/s", outcome.per_second());
     row.add("p50 ms", outcome.latency_ms(0.5));
     row.add("p99 ms", outcome.latency_ms(0.99));
-    add_usage(row, before, Usage::of(&contender.processes)?, outcome.requests);
+    Usage::of(&contender.processes)?.report(&before, outcome.requests, row);
     row.add("load's CPU µs/op", (own_cpu_seconds()? - own) * per_request);
     Ok(outcome)
-}
-
-pub fn add_usage(row: &mut Row, before: Usage, after: Usage, requests: u64) {
-    let requests = requests as f64;
-    row.add("CPU µs/op", (after.cpu_seconds - before.cpu_seconds) * 1e6 / requests);
-    row.add("disk B/op", (after.written_bytes - before.written_bytes) as f64 / requests);
 }
 
 /// Waits for a system's background work, which would slow down the next system.

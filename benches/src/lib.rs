@@ -19,3 +19,4 @@ pub mod report;
 pub mod requests;
 pub mod scenarios;
 pub mod systems;
+pub mod usage;

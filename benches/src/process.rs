@@ -143,31 +143,6 @@ pub fn cpu_seconds(processes: &[u32]) -> Result<f64> {
     processes.iter().map(|id| cpu_seconds_of(&id.to_string())).sum()
 }
 
-/// What processes have used so far.
-#[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    pub cpu_seconds: f64,
-    /// The bytes of the page cache that they made dirty.
-    pub written_bytes: u64,
-}
-
-impl Usage {
-    pub fn of(processes: &[u32]) -> Result<Self> {
-        let written = |process: &u32| -> Result<u64> {
-            let io = fs::read_to_string(format!("/proc/{process}/io"))?;
-            Ok(io
-                .lines()
-                .find_map(|line| line.strip_prefix("write_bytes: "))
-                .context("/proc/PID/io lacks a field")?
-                .parse()?)
-        };
-        Ok(Self {
-            cpu_seconds: cpu_seconds(processes)?,
-            written_bytes: processes.iter().map(written).sum::<Result<_>>()?,
-        })
-    }
-}
-
 /// Waits until processes are idle, for example until a node has merged its tables.
 pub fn until_idle(processes: &[u32]) -> Result<()> {
     const LOOK: Duration = Duration::from_millis(150);

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,9 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinSet, LocalSet};
 
 use super::{Connection, Request, Right, Workload};
+
+/// With the same seeds, each round would ask for the keys of the round before, and find them in a cache.
+static NEXT_SEED: AtomicU64 = AtomicU64::new(0);
 
 /// When requests are sent.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +74,7 @@ async fn play(load: &Workload, connections: usize, pace: Pace, amount: Amount) -
     let bytes = Rc::new(Cell::new(0));
     for index in 0..connections {
         let connection = Connection::open(load.ports[index % load.ports.len()], load.protocol).await?;
-        let requests = Requests::new(&load.requests, index as u64);
+        let requests = Requests::new(&load.requests, NEXT_SEED.fetch_add(1, Ordering::Relaxed));
         workers.push(Worker { connection, requests, latency: latency.clone(), bytes: bytes.clone() });
     }
     let mut playing = JoinSet::new();

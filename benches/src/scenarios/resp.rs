@@ -5,11 +5,12 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::bench::Bench;
-use crate::comparison::{add_usage, settle};
-use crate::process::{Usage, free_ports};
+use crate::comparison::settle;
+use crate::process::free_ports;
 use crate::report::Row;
 use crate::systems::causeway::Launch;
 use crate::systems::{Shape, System, installed, redis};
+use crate::usage::Usage;
 
 const GENERATOR: &str = "redis-benchmark";
 /// The generator takes a number of requests and no time. A measurement has about so many a second without a pipeline.
@@ -74,6 +75,6 @@ fn measure(system: &System, RespLoad { command, keys, pipeline, requests }: Resp
         let (_, value) = names.split(',').zip(values.split(',')).find(|(name, _)| *name == column).context(column)?;
         row.add(metric, value.parse()?);
     }
-    add_usage(row, before, Usage::of(&system.ids())?, requests);
+    Usage::of(&system.ids())?.report(&before, requests, row);
     Ok(())
 }

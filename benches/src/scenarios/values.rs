@@ -6,10 +6,11 @@ use super::writes::Field;
 use crate::bench::Bench;
 use crate::comparison::{Contender, settle, side_by_side};
 use crate::load::{Amount, Keys, Pace, run};
-use crate::process::{Usage, disk_bytes};
+use crate::process::disk_bytes;
 use crate::report::Row;
 use crate::systems::Shape;
 use crate::systems::causeway::{Launch, reads, writes};
+use crate::usage::Usage;
 
 const CLIENTS: usize = 32;
 

@@ -2,12 +2,12 @@
 
 use anyhow::{Result, ensure};
 
-use crate::bench::Bench;
+use crate::bench::{Bench, fill};
 use crate::client;
 use crate::comparison::{Contender, side_by_side};
 use crate::load::Keys;
 use crate::references::Effort;
-use crate::systems::causeway::{self, Node, canned};
+use crate::systems::causeway::{self, Launch, Node, canned};
 use crate::systems::{Shape, System, etcd, redis, reference};
 
 /// All systems that take writes.
@@ -22,7 +22,9 @@ pub(super) struct Field {
 
 impl Field {
     pub(super) fn start(bench: &mut Bench, shape: Shape) -> Result<Self> {
-        let node = bench.filled_node(shape)?;
+        // Like Redis, the node is not restarted after it is filled.
+        let node = Launch::alone(&bench.directory()?)?.start(&bench.options.binary)?;
+        fill(&node, shape)?;
         let directory = bench.directory()?;
         let key = shape.key().replace('#', "0");
         let write = canned(node.write(&key, &shape.value(), &[])?)?;
@@ -92,10 +94,16 @@ pub(super) fn many(bench: &mut Bench) -> Result<()> {
     const CLIENTS: usize = 16;
     const KEYS: usize = 100;
     let field = Field::start(bench, Shape::of(bench.keys()))?;
-    let existing = field.writers(KEYS, &Keys::Uniform(field.shape.keys));
+    let (restarted, all) = (bench.filled_node(field.shape)?, Keys::Uniform(field.shape.keys));
+    let mut existing = field.writers(KEYS, &all);
+    let load = causeway::writes(&[restarted.port], field.shape, KEYS, all);
+    existing.push(Contender::new("causeway, restarted", vec![restarted.process.id()], load));
     field.measure_writes(bench, "100 existing keys a request", CLIENTS, &existing)?;
     let new = field.writers(KEYS, &Keys::fresh(field.shape.keys));
-    field.measure_writes(bench, "100 new keys a request", CLIENTS, &new)?;
+    field.measure_writes(bench, "100 new keys in ascending order", CLIENTS, &new)?;
+    // Few of so many keys exist.
+    let scattered = field.writers(KEYS, &Keys::Uniform(1_000_000_000));
+    field.measure_writes(bench, "100 new keys in random order", CLIENTS, &scattered)?;
     Ok(())
 }
 
