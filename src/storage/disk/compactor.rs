@@ -11,11 +11,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::{fmt, io};
 
+use itertools::Itertools;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::{AbstractTree, AnyTree, SeqNo};
 
 use super::engine::engine_error;
 use super::read_versions::ReadVersions;
+use super::record;
 use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
@@ -23,6 +25,9 @@ use crate::storage::damage::DamageTracker;
 /// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
+/// Level 0 is compacted when it has so many tables, two of each flush. That may rewrite all of the next level, which has
+/// room for as many.
+const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has so many runs: a read may look into each, and into one table of each other level.
 const MAX_L0_RUNS: usize = 20;
 
@@ -38,8 +43,8 @@ const RECORDS_PER_TOMBSTONE: u64 = 16;
 /// Larger stores get no full compaction: it needs as much free disk space again, and delays other compactions.
 const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 
-/// The table size in a full compaction: the engine's default.
-const TABLE_BYTES: u64 = 64 << 20;
+/// The size of the tables that a compaction writes.
+const TABLE_BYTES: u64 = 32 << 20;
 
 const LEVELS: usize = 7;
 
@@ -170,11 +175,7 @@ impl CompactorShared {
     fn flush(&self) {
         while self.wait(|state| !state.sealed.is_empty()) {
             let SealedBuffer { buffer, position } = self.lock().sealed[0].clone();
-            let flushed = self.attempt("write a table", move || {
-                let Some((tables, _)) = self.tree.flush_to_tables(buffer.for_table().map(Ok))? else { return Ok(()) };
-                self.tree.register_tables(&tables, None, None, &[], self.versions.watermark())
-            });
-            if flushed {
+            if self.attempt("write a table", move || self.write_tables(&buffer)) {
                 self.versions.remove_oldest_buffer();
                 let mut state = self.lock();
                 state.sealed.pop_front();
@@ -188,11 +189,23 @@ impl CompactorShared {
         }
     }
 
+    /// Clients' keys get a table of their own. With the checkpoint at its end, a table would span all greater keys, and
+    /// each lookup of such a key would have to ask its filter. Ids that grow with time are always such keys.
+    fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
+        let mut records = buffer.for_table().peekable();
+        let of_clients = records.peeking_take_while(|it| record::is_of_client(&it.key.user_key));
+        let flushed = [self.tree.flush_to_tables(of_clients.map(Ok))?, self.tree.flush_to_tables(records.map(Ok))?];
+        let tables: Vec<_> = flushed.into_iter().flatten().flat_map(|(tables, _)| tables).collect();
+        self.tree.register_tables(&tables, None, None, &[], self.versions.watermark())
+    }
+
     fn compact(&self) {
         while self.wait(|state| state.may_compact && !state.is_stuck) {
             self.lock().may_compact = false;
             let before = self.shape();
-            let compacted = self.compact_with(|watermark| self.tree.compact(Arc::new(Leveled::default()), watermark));
+            let strategy =
+                Arc::new(Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES));
+            let compacted = self.compact_with(|watermark| self.tree.compact(strategy, watermark));
             // The engine does not say whether it compacted anything.
             if compacted && self.shape() != before {
                 self.lock().may_compact = true;

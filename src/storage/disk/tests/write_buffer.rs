@@ -58,3 +58,18 @@ fn an_old_snapshot_keeps_only_its_own_write_buffer_in_memory() {
         assert_eq!(buffer.upgrade().is_some(), round == 0);
     }
 }
+
+#[test]
+fn a_flush_keeps_the_checkpoint_out_of_the_table_of_the_keys() {
+    let directory = OnDisk::new();
+    let keys = keys(&directory.open().0);
+    put(keys.engine(), b"a client's key", Some(Vec::new()));
+    keys.engine().seal(&Checkpoint::default());
+    keys.engine().compactor.wait_for_flush().unwrap();
+    let has = |table: &[u8], key: &[u8]| table.windows(key.len()).any(|window| window == key);
+    let tables = contents(&path(&directory).join("store/keys/tables"));
+    let mut found: Vec<_> =
+        tables.iter().map(|(_, table)| [has(table, b"a client's key"), has(table, record::CHECKPOINT)]).collect();
+    found.sort();
+    assert_eq!(found, [[false, true], [true, false]]);
+}
