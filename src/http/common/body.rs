@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONTENT_LENGTH, HeaderMap};
 use futures_util::StreamExt;
@@ -171,6 +171,7 @@ impl SizeLimit<'_> {
 
 async fn collect<'a>(memory: &'a BodyMemory, body: Body, limit: SizeLimit<'_>) -> Result<RequestBody<'a>, Problem> {
     let mut held = HeldBytes { memory, bytes: 0 };
+    let announced = body.size_hint().exact().map_or(limit.bytes, |bytes| bytes as usize);
     let mut frames = body.into_data_stream();
     let mut first = Bytes::new();
     let mut rest = Vec::new();
@@ -194,6 +195,10 @@ async fn collect<'a>(memory: &'a BodyMemory, body: Body, limit: SizeLimit<'_>) -
         if first.is_empty() {
             first = frame;
         } else {
+            // Each growth copies the body, but a length that is only announced must not take memory.
+            if rest.capacity() < held.bytes {
+                rest.reserve_exact(announced.clamp(held.bytes, 4 * held.bytes) - rest.len());
+            }
             if rest.is_empty() {
                 rest.extend_from_slice(&first);
             }

@@ -9,6 +9,7 @@ pub(super) mod read;
 pub(super) mod read_many;
 pub(super) mod session;
 pub(super) mod set;
+mod sibling_json;
 mod tokens;
 pub(super) mod watch;
 mod write;
@@ -25,6 +26,7 @@ use super::common::body::BodyMemory;
 use super::common::options::HttpOptions;
 use super::common::routes;
 use crate::node::NodeHandle;
+use sibling_json::SiblingJson;
 use tokens::StateTokens;
 use watch::{RunId, WatchedLog};
 
@@ -34,6 +36,7 @@ struct DataState {
     bodies: Arc<BodyMemory>,
     answers: Arc<AnswerMemory>,
     tokens: StateTokens,
+    sibling_json: SiblingJson,
     /// Permits for watches.
     watchers: Arc<Semaphore>,
     watched_log: WatchedLog,
@@ -50,6 +53,7 @@ pub(super) fn router(
 ) -> Router {
     let state = DataState {
         tokens: StateTokens::new(),
+        sibling_json: SiblingJson::new(options.limits.answer_bytes),
         watchers: Arc::new(Semaphore::new(options.limits.watchers)),
         watched_log: WatchedLog::default(),
         run: RunId::new(),

@@ -1,14 +1,15 @@
 //! `GET /read`: one key.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::session::{self, RequestSession};
+use super::sibling_json::AllSiblings;
 use super::tokens::StateToken;
 use super::{DataState, SharedDataState};
 use crate::http::common::access::KeyAccess;
@@ -18,8 +19,8 @@ use crate::http::common::params::{Base64Values, IfNoneMatch, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, IncomingTransfer, KeySiblings, NO_STORE, Resolve, ValueBudget};
-use crate::replica::{Siblings, Value};
+use crate::http::common::view::{self, IncomingTransfer, NO_STORE, Resolve};
+use crate::replica::Value;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -93,7 +94,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
 }
 
 /// How a client wants to see siblings.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct ReadQuery {
     pub(super) resolve: Resolve,
     pub(super) encoding: Encoding,
@@ -122,14 +123,14 @@ pub(super) fn answer(state: &DataState, key: &str, query: ReadQuery, headers: &H
             .with_state(transfer, &token, 0));
     };
     let (body, kind) = if resolve == Resolve::All || encoding == Encoding::Base64 || headers::wants_json(headers) {
-        (all(key, query, &siblings, &token.text, state.options.limits.answer_bytes), JSON)
+        (state.sibling_json.of(key, query, &siblings, &token.text), JSON)
     } else {
         let kind = match shown.value {
             Value::Text(_) | Value::Counter(_) => TEXT,
             Value::Binary(_) => BINARY,
             Value::Map(_) => MSGPACK,
         };
-        (Bytes::copy_from_slice(&shown.value.bytes()), kind)
+        (body_of(&shown.value), kind)
     };
     let expires = shown.expiry.end();
     let mut shown = ShownValue::of(body, kind, headers);
@@ -139,19 +140,13 @@ pub(super) fn answer(state: &DataState, key: &str, query: ReadQuery, headers: &H
     Ok(response)
 }
 
-/// All siblings of a key, and the causal context of the answer.
-#[derive(Serialize, ToSchema)]
-#[schema(as = OneKey)]
-struct AllSiblings<'a> {
-    #[serde(flatten)]
-    key: KeySiblings<'a>,
-    context: &'a str,
-}
-
-fn all(key: &str, query: ReadQuery, siblings: &Siblings, token: &str, max_bytes: usize) -> Bytes {
-    let key = KeySiblings::new(key.into(), siblings, query.resolve, query.encoding, &mut ValueBudget::new(max_bytes))
-        .expect("the first value always fits");
-    serde_json::to_vec(&AllSiblings { key, context: token }).expect("text, numbers and lists become JSON").into()
+/// Copies only short values, for which that is cheaper than sharing them.
+fn body_of(value: &Value) -> Bytes {
+    match value {
+        Value::Text(text) if value.is_large() => Bytes::from_owner(Arc::<[u8]>::from(text.clone())),
+        Value::Binary(bytes) if value.is_large() => Bytes::from_owner(bytes.clone()),
+        _ => Bytes::copy_from_slice(&value.bytes()),
+    }
 }
 
 /// An answer to a read, without the headers that describe the node's state.

@@ -1,0 +1,105 @@
+//! The JSON answer with all siblings of one key. Formatting many siblings takes longer than the rest of a read, so their JSON
+//! is cached, and used again for as long as the key shows the same siblings.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::read::ReadQuery;
+use crate::http::common::view::{KeySiblings, ValueBudget};
+use crate::replica::{Key, Siblings};
+
+const MIN_SIBLINGS: usize = 8;
+const CACHE_BYTES: u64 = 4 << 20;
+const ESTIMATED_KEYS: usize = 512;
+/// What follows the context, which differs from read to read.
+const END: &[u8] = br#""}"#;
+
+/// All siblings of a key, and the causal context of the answer.
+#[derive(Serialize, ToSchema)]
+#[schema(as = OneKey)]
+pub(super) struct AllSiblings<'a> {
+    #[serde(flatten)]
+    key: KeySiblings<'a>,
+    context: &'a str,
+}
+
+pub(super) struct SiblingJson {
+    cache: Cache<Key, Arc<CachedJson>, JsonWeighter>,
+    /// The limit for the values of one answer.
+    max_bytes: usize,
+}
+
+struct CachedJson {
+    query: ReadQuery,
+    siblings: Siblings,
+    before_context: Box<[u8]>,
+}
+
+#[derive(Clone)]
+struct JsonWeighter;
+
+impl Weighter<Key, Arc<CachedJson>> for JsonWeighter {
+    fn weight(&self, key: &Key, cached: &Arc<CachedJson>) -> u64 {
+        let siblings = cached.siblings.iter().map(|sibling| size_of_val(sibling) + sibling.value.size());
+        (key.len() + cached.before_context.len() + siblings.sum::<usize>()) as u64
+    }
+}
+
+impl SiblingJson {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { cache: Cache::with_weighter(ESTIMATED_KEYS, CACHE_BYTES, JsonWeighter), max_bytes }
+    }
+
+    /// `context` is a token, which JSON never escapes.
+    pub(super) fn of(&self, key: &str, query: ReadQuery, siblings: &Siblings, context: &str) -> Bytes {
+        let is_worth_caching = siblings.len() >= MIN_SIBLINGS && !siblings.iter().any(|it| it.value.is_large());
+        if is_worth_caching
+            && let Some(cached) =
+                self.cache.get(key).filter(|cached| cached.query == query && cached.siblings == *siblings)
+        {
+            return [&cached.before_context, context.as_bytes(), END].concat().into();
+        }
+        let shown = KeySiblings::new(
+            key.into(),
+            siblings,
+            query.resolve,
+            query.encoding,
+            &mut ValueBudget::new(self.max_bytes),
+        );
+        let all = AllSiblings { key: shown.expect("the first value always fits"), context };
+        let json = serde_json::to_vec(&all).expect("text, numbers and lists become JSON");
+        if is_worth_caching {
+            let before_context = json[..json.len() - context.len() - END.len()].into();
+            self.cache.insert(key.into(), Arc::new(CachedJson { query, siblings: siblings.clone(), before_context }));
+        }
+        json.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
+    use crate::http::common::encoding::Encoding;
+    use crate::http::common::view::Resolve;
+    use crate::replica::Sibling;
+
+    #[test]
+    fn a_cached_answer_equals_a_new_one() {
+        let (used, mut random) = (SiblingJson::new(1 << 20), fastrand::Rng::with_seed(1));
+        let sibling = |at| Sibling::new(Origin::new(NodeId(0), Incarnation(1)).dot(at), Hlc(99 - at), at, "\"".into());
+        for context in (0..200).map(|number| number.to_string()) {
+            let siblings = Siblings::new((random.u64(1..3)..).take(MIN_SIBLINGS).map(sibling).collect());
+            let resolve = if random.bool() { Resolve::All } else { Resolve::Newest };
+            let query = ReadQuery { resolve, encoding: if random.bool() { Encoding::Text } else { Encoding::Base64 } };
+            let expected = SiblingJson::new(1 << 20).of("k", query, &siblings, &context);
+            assert_eq!(used.of("k", query, &siblings, &context), expected);
+        }
+        assert_eq!(used.cache.len(), 1);
+    }
+}
