@@ -218,7 +218,8 @@ async fn run_until_signal(
 fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
     info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
     let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
-    let options = DiskOptions::with_caches(config.cache_bytes).with_log_limit(config.max_log_bytes);
+    let dot_cache_bytes = config.cache_bytes / 4;
+    let options = DiskOptions::with_caches(config.cache_bytes - dot_cache_bytes).with_log_limit(config.max_log_bytes);
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, options)?;
     let peers = config.peers.iter().map(|peer| peer.id).collect();
     let options = NodeOptions {
@@ -227,6 +228,7 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
             max_siblings: config.limits.siblings,
             max_waiting_ops: config.replication.delivery_buffer_ops,
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
+            dot_cache_bytes,
             forward_after_ms: config.replication.forward_after_ms,
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)

@@ -113,7 +113,7 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "cache_bytes",
         Some("201326592"),
-        "Memory for caches: 3/8 for frequently read keys, 3/8 for the versions of keys, 1/4 for blocks of the storage engine",
+        "Memory for caches: 1/4 for frequently read keys, 1/4 for the versions of keys, 1/2 for blocks of the storage engine",
     ),
     // Tuning: few deployments need the rest.
     setting("max_entries", Some("10000"), "Maximum number of entries in a write"),

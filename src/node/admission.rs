@@ -41,7 +41,7 @@ pub(super) struct Admission {
     refused: AtomicU64,
     /// The number of permits: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
-    /// Since when all answers are late. Only the owner thread locks this.
+    /// Since when all answers are late. Only the owner locks this.
     late_since: Mutex<Option<Instant>>,
 }
 

@@ -1,4 +1,4 @@
-//! The messages that the owner thread receives.
+//! The messages that the owner receives.
 
 use std::time::Instant;
 

@@ -1,20 +1,19 @@
-//! The committer thread: makes all changes of the store, one at a time, so that the owner never waits for a sync.
+//! The committer: makes all changes of the store, one at a time.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender};
 use std::time::Instant;
 
-use super::command::{Command, WorkOutcome};
+use super::command::WorkOutcome;
 use super::observer::Observer;
-use crate::replica::{Append, Checkpoint};
-use crate::storage::{StateBuilder, Storage, StorageError};
+use crate::replica::Checkpoint;
+use crate::storage::{CommitBatch, StateBuilder, Storage, StorageError};
 
 /// A change of the store. The committer reports the outcome of each to the owner.
 pub(super) enum Work {
     /// Make these ops durable in one commit, with the checkpoint after the last of them.
-    Commit { appends: Vec<Append>, checkpoint: Checkpoint },
+    Commit { batch: CommitBatch, checkpoint: Checkpoint },
     /// Drop the log up to a position.
     Trim { through: u64 },
     /// Drop the log up to the end of its damaged part.
@@ -27,27 +26,17 @@ pub(super) enum Work {
 
 pub(super) struct Committer {
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) inbox: Receiver<Work>,
-    pub(super) done: Sender<Command>,
     pub(super) observer: Arc<dyn Observer>,
 }
 
 impl Committer {
-    pub(super) fn run(self) {
-        for work in &self.inbox {
-            if self.done.send(Command::Done(self.carry_out(work))).is_err() {
-                return;
-            }
-        }
-    }
-
-    fn carry_out(&self, work: Work) -> WorkOutcome {
+    pub(super) fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
-            Work::Commit { appends, checkpoint } => {
+            Work::Commit { batch, checkpoint } => {
                 let began = Instant::now();
-                let outcome = attempt(|| self.storage.commit(&appends, &checkpoint));
+                let outcome = attempt(|| self.storage.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
-                    self.observer.committed(appends.len(), began.elapsed());
+                    self.observer.committed(batch.len(), began.elapsed());
                 }
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }

@@ -13,7 +13,7 @@ use crate::storage::StorageError;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The limits of one op. Clients' writes wait while the owner thread reads its keys.
+/// The limits of one op. Clients' writes wait while the owner reads its keys.
 const MAX_KEYS: usize = 256;
 const MAX_KEY_BYTES: usize = 256 << 10;
 
@@ -34,7 +34,7 @@ impl NodeHandle {
     /// Removes one batch of the values that are due. Returns whether more may be due.
     async fn remove_expired(&self) -> bool {
         let node = self.clone();
-        // The store notes a damaged record, and the owner thread logs it.
+        // The store notes a damaged record, and the owner logs it.
         let Ok(Ok(mut keys)) = spawn_blocking(move || node.due_keys()).await else { return false };
         if keys.is_empty() {
             return false;

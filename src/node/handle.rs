@@ -2,8 +2,8 @@
 //! `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use tokio::sync::{oneshot, watch};
@@ -13,6 +13,7 @@ use super::command::{AdmittedRequest, Command, WriteReply};
 use super::disk_reserve::{DiskReserve, DiskReserveReached};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
+use super::inbox::Inbox;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::{TransferReceiver, Transfers};
@@ -43,7 +44,7 @@ pub struct NodeHandle {
 
 pub(super) struct HandleShared {
     pub(super) members: ConfiguredMembers,
-    pub(super) commands: mpsc::Sender<Command>,
+    pub(super) commands: Arc<Inbox>,
     pub(super) view: watch::Receiver<Arc<View>>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
@@ -118,7 +119,7 @@ impl NodeHandle {
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
 
-    /// Admits a write of `bytes`, and sends it to the owner thread.
+    /// Admits a write of `bytes`, and sends it to the owner.
     pub(super) fn submit(
         &self,
         bytes: usize,
@@ -129,7 +130,7 @@ impl NodeHandle {
         self.take_disk_space(bytes)?;
         let (reply, outcome) = ReplySender::here();
         let command = command(AdmittedRequest { reply, permit, under_way });
-        self.shared.commands.send(command).map_err(|_| SubmitError::Stopping)?;
+        self.shared.commands.send_write(command, bytes).map_err(|_| SubmitError::Stopping)?;
         Ok(outcome)
     }
 

@@ -1,10 +1,10 @@
 //! A running node: the one owner of a [`Replica`](crate::replica::Replica) and its storage.
 //!
-//! [`start()`] runs two threads. The *owner* takes commands, passes them to the replica and carries out its effects; it
-//! waits for the disk only to read key states. The *committer* makes staged writes durable. All writes that are staged
-//! during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in one
-//! batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node through
-//! [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
+//! The *owner* takes commands, passes them to the replica and carries out its effects; it waits for the disk only to read
+//! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
+//! that arrive during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in
+//! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
+//! through [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
 //! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This module
@@ -19,6 +19,7 @@ mod draining;
 mod expiry;
 mod handle;
 mod history;
+mod inbox;
 mod inspector;
 mod observer;
 mod owner;
@@ -32,6 +33,7 @@ mod transaction;
 mod trimming;
 mod versions;
 mod waiting;
+mod writers;
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use disk_reserve::DiskReserveReached;

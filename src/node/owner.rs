@@ -1,9 +1,8 @@
-//! The owner thread: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
+//! The owner: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
 //! to read key states. The committer makes all changes to the store, one at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot, watch};
@@ -20,13 +19,10 @@ use super::versions::PeerVersions;
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
-    Append, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId, SendOrder,
-    TICK_MS, View, Write,
+    Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId, SendOrder, TICK_MS,
+    View, Write,
 };
-use crate::storage::{Damage, StateBuilder, Storage, StorageError};
-
-/// How many commands the owner takes before it looks at its clock and the committer again.
-const MAX_COMMANDS_IN_A_ROW: usize = 1_024;
+use crate::storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 
 pub(super) struct Owner {
     pub(super) own: NodeId,
@@ -34,8 +30,6 @@ pub(super) struct Owner {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) started: Instant,
-    pub(super) inbox: Receiver<Command>,
-    pub(super) work: Sender<Work>,
     pub(super) history: Arc<History>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
@@ -49,7 +43,7 @@ pub(super) struct Owner {
 pub(super) struct InProgress {
     stopping: bool,
     /// Staged ops that the committer does not have yet.
-    staged: Vec<Append>,
+    staged: CommitBatch,
     /// This node's own ops among them, and when the first was staged.
     staged_own: Option<(OpRange, Instant)>,
     committing: bool,
@@ -73,24 +67,24 @@ struct Installation {
 }
 
 impl Owner {
-    pub(super) fn run(mut self) {
-        while !self.waiting.stopping || self.waiting.committing || !self.waiting.staged.is_empty() {
-            // Even without commands, the owner checks the log and the store for damage.
-            let tick = self.next_tick().map_or(CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now()));
-            let first = match self.inbox.recv_timeout(tick.min(CHECK_INTERVAL)) {
-                Ok(command) => Some(command),
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return,
-            };
-            let commands = first.into_iter().chain(self.inbox.try_iter()).take(MAX_COMMANDS_IN_A_ROW);
-            for command in commands.collect::<Vec<_>>() {
-                self.take(command);
-            }
-            if self.next_tick().is_some_and(|at| at <= Instant::now()) {
-                self.feed(Input::Tick);
-            }
-            self.commit();
+    /// Carries out commands. Returns the next change of the store, unless one is under way.
+    pub(super) fn step(&mut self, commands: Vec<Command>) -> Option<Work> {
+        for command in commands {
+            self.take(command);
         }
+        if self.next_tick().is_some_and(|at| at <= Instant::now()) {
+            self.feed(Input::Tick);
+        }
+        self.next_work()
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        self.waiting.stopping && !self.waiting.committing && self.waiting.staged.is_empty()
+    }
+
+    /// Returns how long the next step can wait. Even without commands, the owner checks the log and the store for damage.
+    pub(super) fn timeout(&self) -> Duration {
+        self.next_tick().map_or(CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL))
     }
 
     /// When the replica next needs a tick.
@@ -159,14 +153,12 @@ impl Owner {
     fn committed(&mut self, outcome: Result<u64, StorageError>) {
         match outcome {
             Ok(through) => {
-                // The next commit starts first, so that the disk is busy while this commit's requests are answered.
-                self.commit();
                 self.history.visible(through, wall_now());
                 self.feed(Input::Persisted { through });
             }
             Err(error) => {
                 tracing::error!(%error, "a commit failed: this node is READ-ONLY until it is restarted");
-                self.waiting.staged.clear();
+                self.waiting.staged = CommitBatch::default();
                 self.waiting.staged_own = None;
                 self.feed(Input::PersistFailed);
             }
@@ -197,15 +189,14 @@ impl Owner {
         }
     }
 
-    /// Gives the committer its next work if it is idle.
-    fn commit(&mut self) {
+    fn next_work(&mut self) -> Option<Work> {
         if self.waiting.committing {
-            return;
+            return None;
         }
         let upkeep = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
-        let Some(work) = upkeep.or_else(|| self.group()).or_else(|| self.installation()) else { return };
-        self.work.send(work).expect("the committer ends only after the owner, which holds this end");
-        self.waiting.committing = true;
+        let work = upkeep.or_else(|| self.group()).or_else(|| self.installation());
+        self.waiting.committing = work.is_some();
+        work
     }
 
     /// Reacts to newly found damage, and to its repair.
@@ -260,8 +251,8 @@ impl Owner {
         if let Some((ops, since)) = self.waiting.staged_own.take() {
             self.history.accepted(ops, since);
         }
-        let appends = std::mem::take(&mut self.waiting.staged);
-        Some(Work::Commit { appends, checkpoint: self.replica.checkpoint() })
+        let batch = std::mem::take(&mut self.waiting.staged);
+        Some(Work::Commit { batch, checkpoint: self.replica.checkpoint() })
     }
 
     /// The installation of a peer's state. It comes last, so that everything staged is durable first.

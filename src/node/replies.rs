@@ -1,4 +1,4 @@
-//! Reply batches: how replies get from the owner thread to the threads whose requests wait for them.
+//! Reply batches: how replies get from the owner to the threads whose requests wait for them.
 //!
 //! Waking a task of another thread takes a system call. A commit answers many requests at once, most of them on the
 //! same few threads. So a thread that runs [`deliver_replies`] gets all its replies of a commit as one batch; other

@@ -1,10 +1,9 @@
 //! Starting a node, and stopping it.
 
+use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 use std::time::Instant;
-use std::{io, thread};
 
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -14,6 +13,7 @@ use super::committer::Committer;
 use super::disk_reserve::DiskReserve;
 use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
 use super::history::History;
+use super::inbox::Inbox;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
@@ -22,6 +22,7 @@ use super::state_transfer::Transfers;
 use super::trimming::Trimming;
 use super::versions::PeerVersions;
 use super::wall_now;
+use super::writers::Writers;
 use crate::causality::{MAX_INCARNATIONS, NodeId};
 use crate::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use crate::storage::Storage;
@@ -47,18 +48,18 @@ pub struct RunningNode {
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
     /// Report requests to each peer, in the same order. Answer each, or drop it if there is no answer.
     pub report_requests: Vec<mpsc::Receiver<PendingReport>>,
-    /// Resolves when the owner thread has ended, for whatever reason.
+    /// Resolves when the writer threads have ended, for whatever reason.
     pub ended: oneshot::Receiver<()>,
-    owner: JoinHandle<()>,
+    writers: JoinHandle<()>,
 }
 
 impl RunningNode {
     /// Finishes the accepted work and ends the node's threads. Blocks until they have ended.
     pub fn stop(self) {
-        // If the owner thread has already ended, there is nothing to stop.
+        // If the threads have already ended, there is nothing to stop.
         let _ = self.handle.shared.commands.send(Command::Stop);
-        if self.owner.join().is_err() {
-            tracing::error!("the node's thread had panicked");
+        if self.writers.join().is_err() {
+            tracing::error!("a writer thread had panicked");
         }
     }
 }
@@ -83,26 +84,18 @@ pub fn start(
     let first_view = replica.view();
     warn_of_incarnations(&first_view, members.own);
     let (view_sender, view) = watch::channel(Arc::new(first_view));
-    let (commands, inbox) = channel();
-    let (work, committer_inbox) = channel();
+    let commands = Arc::new(Inbox::default());
     let (ended_sender, ended) = oneshot::channel();
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
 
-    let committer = Committer {
-        storage: storage.clone(),
-        inbox: committer_inbox,
-        done: commands.clone(),
-        observer: observer.clone(),
-    };
+    let committer = Committer { storage: storage.clone(), observer: observer.clone() };
     let owner = Owner {
         own: members.own,
         replica,
         storage: storage.clone(),
         observer,
         started: epoch,
-        inbox,
-        work,
         history: history.clone(),
         transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
@@ -111,7 +104,7 @@ pub fn start(
         view: view_sender,
         waiting: InProgress::default(),
     };
-    let owner = spawn(owner, committer, ended_sender)?;
+    let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let handle = NodeHandle {
         shared: Arc::new(HandleShared {
             members,
@@ -131,7 +124,7 @@ pub fn start(
             is_extended: false.into(),
         }),
     };
-    Ok(RunningNode { handle, orders, report_requests, ended, owner })
+    Ok(RunningNode { handle, orders, report_requests, ended, writers })
 }
 
 fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>) -> DiskReserve {
@@ -166,18 +159,4 @@ fn warn_of_incarnations(view: &View, own: NodeId) {
              another id in its place"
         );
     }
-}
-
-/// Starts the two threads. The owner thread ends last, and reports the end.
-fn spawn(owner: Owner, committer: Committer, ended: oneshot::Sender<()>) -> io::Result<JoinHandle<()>> {
-    let committer = thread::Builder::new().name("commit".to_owned()).spawn(move || committer.run())?;
-    thread::Builder::new().name("owner".to_owned()).spawn(move || {
-        owner.run();
-        // The committer ends because the owner has closed its channel. Until then, it keeps the storage open.
-        if committer.join().is_err() {
-            tracing::error!("the committer's thread had panicked");
-        }
-        // If `run` panics, the sender is dropped as well: either way, the receiver learns of the end.
-        drop(ended);
-    })
 }

@@ -13,8 +13,8 @@ use super::*;
 use crate::causality::{CausalContext, NodeId, VersionVector};
 use crate::replica::*;
 use crate::storage::{
-    BatchLimit, Damage, DiskSpace, LogHold, LogId, LogRun, LogSize, MemoryStorage, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
+    BatchLimit, CommitBatch, Damage, DiskSpace, LogHold, LogId, LogRun, LogSize, MemoryStorage, MergeBase, PeerState,
+    Snapshot, StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
 };
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
@@ -47,11 +47,11 @@ impl KeyStates for Gated {
 }
 
 impl Storage for Gated {
-    fn commit(&self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         let _open = self.gate.blocking_lock();
         self.fails_when_told()?;
-        self.groups.lock().unwrap().push(appends.len());
-        self.inner.commit(appends, checkpoint)
+        self.groups.lock().unwrap().push(batch.len());
+        self.inner.commit(batch, checkpoint)
     }
 
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
@@ -198,6 +198,40 @@ async fn what_gathers_during_a_commit_goes_into_the_next_as_one_group() {
     contexts.dedup();
     assert_eq!(contexts.len(), 20, "each has its own place in the log");
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_long_write_is_staged_while_a_commit_waits_for_the_disk() {
+    let storage = Arc::new(Gated::default());
+    let running = start_on(storage.clone(), ROOMY);
+    let held = storage.gate.lock().await;
+    let mut writes = Vec::new();
+    // The first write goes to the disk, and each of the others must see the one before.
+    for before in 0..3 {
+        let (handle, (staging, staged)) = (running.handle.clone(), tokio::sync::oneshot::channel());
+        let decide = move |keys: &KeyReader<'_>| {
+            staging.send(keys.staged_keys().count()).unwrap();
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(((), write(&before.to_string(), "v").entries))
+        };
+        writes.push(tokio::spawn(async move { handle.transact(64 << 10, None, decide).await }));
+        assert_eq!(staged.await.unwrap(), before);
+    }
+    assert!(writes.iter().all(|write| !write.is_finished()));
+    drop(held);
+    for write in writes {
+        write.await.unwrap().unwrap();
+    }
+    tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_panic_of_one_writer_ends_the_node() {
+    let mut running = start_on(Arc::default(), ROOMY);
+    let decide = |_: &KeyReader<'_>| -> Result<((), _), Box<dyn std::error::Error + Send + Sync>> { panic!("a bug") };
+    assert!(running.handle.transact(1, None, decide).await.is_err());
+    assert!((&mut running.ended).await.is_err());
+    running.handle.ended().await;
+    assert!(matches!(running.handle.write(write("k", "v")).await, Err(SubmitError::Stopping)));
 }
 
 #[tokio::test]

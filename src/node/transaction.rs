@@ -1,4 +1,4 @@
-//! Transactions: writes that depend on present values. The owner thread runs a function that reads keys and returns
+//! Transactions: writes that depend on present values. The owner runs a function that reads keys and returns
 //! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{Change, Key, Replaces, Sibling, Siblings, StagedState, TraceContext, Write, WriteError};
 use crate::storage::{Snapshot, StorageError};
 
-/// Runs on the owner thread, and returns the write to stage, if any.
+/// Runs on a writer thread, and returns the write to stage, if any.
 pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
 
 /// The keys of a node at one moment.

@@ -37,9 +37,14 @@ pub struct OriginGap {
 }
 
 impl NodeHandle {
-    /// Whether the owner thread has ended: nothing changes any more.
+    /// Whether the node has ended: nothing changes any more.
     pub fn has_ended(&self) -> bool {
         self.shared.view.has_changed().is_err()
+    }
+
+    /// Waits until the node takes no more commands.
+    pub async fn ended(&self) {
+        self.shared.commands.closed().await;
     }
 
     /// Waits until an op after this position of the log is visible; `None` if the node has ended.

@@ -76,7 +76,7 @@ impl CommandBatch {
         let limits = &server.options.limits;
         let (keys, replies) = (Keyspace::new(reader, limits), ReplyBuffer::new(limits.answer_bytes));
         let mut runner = StepRunner { server: &server, session, keys, replies };
-        // On the owner thread, a panic would end the node.
+        // On a writer thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
         let StepRunner { session, keys, replies, .. } = runner;
         let _memory = hold(&server, replies.bytes.len())?;

@@ -70,7 +70,7 @@ enum Edit {
 impl Draft {
     fn bytes(&self, key: &str) -> usize {
         let written = self.item.as_ref().filter(|_| self.edit != Edit::Nothing).map(|item| &item.value);
-        key.len() + written.map_or(0, |value| value.map().map_or(value.size(), |map| map.stored_bytes()))
+        key.len() + written.map_or(0, Value::stored_bytes)
     }
 }
 

@@ -80,8 +80,7 @@ pub(super) async fn refresh_regularly(node: NodeHandle) {
     let mut pause = FIRST;
     loop {
         tokio::select! {
-            // No position is this high: this ends only with the node.
-            _ = node.advanced(u64::MAX) => return,
+            () = node.ended() => return,
             () = sleep(pause) => {}
         }
         node.inspector().ask(None, PATIENCE).await;

@@ -140,7 +140,7 @@ impl Log {
     /// Appends and commits one op.
     pub(super) fn write(&mut self, store: &impl Storage, dot: Dot, entries: &[(&str, Option<&str>)]) -> Append {
         let append = self.append(store, dot, entries);
-        store.commit(std::slice::from_ref(&append), &self.checkpoint).unwrap();
+        store.commit(&[append.clone()].into(), &self.checkpoint).unwrap();
         append
     }
 }
@@ -176,7 +176,7 @@ fn a_commit_is_visible_as_a_whole<S: Subject>() {
     let (mut log, own) = (Log::default(), origin(0, 7));
     let first = log.append(&store, own.dot(1), &[("a", Some("1")), ("b", Some("2"))]);
     let second = log.append(&store, own.dot(2), &[("c", Some("3"))]);
-    store.commit(&[first.clone(), second.clone()], &log.checkpoint).unwrap();
+    store.commit(&[first.clone(), second.clone()].into(), &log.checkpoint).unwrap();
     let snapshot = store.snapshot().unwrap();
     assert_eq!(*snapshot.vector(), log.checkpoint.vector);
     for KeyUpdate { key, siblings: state, .. } in first.states.iter().chain(&second.states) {
@@ -231,7 +231,7 @@ fn the_last_state_of_a_key_counts<S: Subject>() {
     let (mut log, own) = (Log::default(), origin(0, 7));
     let mut group = vec![log.append(&store, own.dot(1), &[("gone", Some("1")), ("kept", None)])];
     group.push(log.append(&store, own.dot(2), &[("gone", None), ("kept", Some("2"))]));
-    store.commit(&group, &log.checkpoint).unwrap();
+    store.commit(&group.clone().into(), &log.checkpoint).unwrap();
     drop(store);
     let (store, _) = subject.open();
     assert!(store.siblings("gone").unwrap().is_empty());
@@ -290,7 +290,7 @@ fn large_values_are_kept<S: Subject>() {
     drop(store);
     let (store, _) = subject.open();
     for name in &names {
-        assert_eq!(values(&store.siblings(name).unwrap()), [&value]);
+        assert_eq!(values(&store.snapshot().unwrap().siblings(name).unwrap()), [&value]);
     }
     assert_eq!(values(&store.siblings(&longest_key).unwrap()), ["v"]);
     let limit = BatchLimit { ops: 10, bytes: 1 << 20 };
@@ -308,7 +308,7 @@ fn what_was_committed_is_recovered<S: Subject>() {
     let parents = vec![origin(0, 7).dot(1)];
     let second_life = log.append_with(&store, origin(0, 9).dot(1), parents, &[("k", Some("3"))], |_| true);
     log.checkpoint.totals.keys = 1;
-    store.commit(&[second_life], &log.checkpoint).unwrap();
+    store.commit(&[second_life].into(), &log.checkpoint).unwrap();
     drop(store);
     for _ in 0..2 {
         let (_store, recovered) = subject.open();
@@ -329,42 +329,12 @@ fn after_a_failed_commit_there_are_only_reads<S: Subject>() {
     let committed = log.checkpoint.clone();
     let skipped = log.append(&store, own.dot(2), &[("k", Some("2"))]);
     let out_of_order = log.append(&store, own.dot(3), &[("k", Some("3"))]);
-    assert!(store.commit(&[out_of_order], &log.checkpoint).is_err());
+    assert!(store.commit(&[out_of_order].into(), &log.checkpoint).is_err());
     log.checkpoint.position = skipped.position;
-    assert!(store.commit(&[skipped], &log.checkpoint).is_err(), "even if it would fit");
+    assert!(store.commit(&[skipped].into(), &log.checkpoint).is_err(), "even if it would fit");
     assert_eq!(values(&store.siblings("k").unwrap()), ["1"]);
     assert_eq!(*store.snapshot().unwrap().vector(), committed.vector);
     assert_eq!(store.ops(&[range(own, 1, 9)], ALL).unwrap().len(), 1);
-}
-
-fn sibling_dots_are_those_of_the_siblings<S: Subject>() {
-    let subject = S::new();
-    let (store, _) = subject.open();
-    let mut log = Log::default();
-    let check = |store: &S::Store| {
-        for key in ["one", "several", "gone", "never"] {
-            // The second call may be answered from a cache.
-            for _ in 0..2 {
-                let siblings = store.siblings(key).unwrap();
-                assert!(store.sibling_dots(key).unwrap().dots.into_iter().eq(siblings.dots()), "{key}");
-            }
-        }
-    };
-    let own = origin(0, 7);
-    for counter in 1..=3 {
-        let value = (counter < 3).then_some("v");
-        log.write(&store, own.dot(counter), &[("one", Some("v")), ("gone", value)]);
-        let other = log.append_with(&store, origin(1, 7).dot(counter), vec![], &[("several", Some("v"))], |_| false);
-        store.commit(&[other], &log.checkpoint).unwrap();
-        check(&store);
-    }
-    log.write(&store, own.dot(4), &[("several", Some("settled"))]);
-    check(&store);
-    drop(store);
-    let (store, _) = subject.open();
-    check(&store);
-    log.write(&store, own.dot(5), &[("one", Some("after a restart"))]);
-    check(&store);
 }
 
 macro_rules! conformance {
@@ -400,7 +370,6 @@ conformance!(
     siblings_that_come_with_a_state_arrive_behind_all_others,
     snapshots_from_before_a_state_was_installed_stay_readable,
     the_chunks_of_a_state_are_the_state,
-    sibling_dots_are_those_of_the_siblings,
     a_commit_is_visible_as_a_whole,
     a_snapshot_does_not_change,
     a_key_without_values_is_gone,

@@ -1,7 +1,7 @@
 //! File operations whose results, with the names of the files, survive a power cut.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, IoSlice, Write};
 use std::path::Path;
 
 /// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open
@@ -14,6 +14,19 @@ pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u
     fs::rename(&unfinished, path)?;
     sync_dir(directory)?;
     Ok(file)
+}
+
+/// Writes several buffers one after the other, from `offset` on. Does not sync them.
+pub(super) fn write_all_at(file: &File, mut parts: &mut [IoSlice], mut offset: u64) -> io::Result<()> {
+    while !parts.is_empty() {
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        IoSlice::advance_slices(&mut parts, written);
+        offset += written as u64;
+    }
+    Ok(())
 }
 
 /// Removes a directory with everything in it, if it exists.

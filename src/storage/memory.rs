@@ -13,8 +13,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use self::log::MemoryLog;
 use self::state_transfer::MemoryStateBuilder;
 use super::{
-    BatchLimit, Damage, DiskSpace, Holds, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp, StoredVersions, check_order,
+    BatchLimit, CommitBatch, Damage, DiskSpace, Holds, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState,
+    Snapshot, StateBuilder, Storage, StorageError, StoredOp, StoredVersions, check_order,
 };
 use crate::causality::{Ancestry, VersionVector};
 use crate::format;
@@ -91,8 +91,8 @@ impl MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
-    fn commit(&self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        let mut disk = self.write()?;
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        let (mut disk, appends) = (self.write()?, &batch.appends);
         if let Err(error) = check_order(disk.state.checkpoint.position, appends, checkpoint) {
             disk.failed = true;
             return Err(error);

@@ -6,6 +6,7 @@
 //! A node uses [`DiskStorage`]; tests also use [`MemoryStorage`]. Both pass the tests in `conformance`. This module
 //! must not decide anything about causality.
 
+mod batch;
 #[cfg(test)]
 mod conformance;
 mod damage;
@@ -17,6 +18,7 @@ mod holds;
 mod memory;
 mod oplog;
 
+pub use batch::CommitBatch;
 pub use damage::Damage;
 pub use disk::{DirectoryBuilder, DiskOptions, DiskStorage};
 pub use error::{OpenError, StorageError};
@@ -48,10 +50,10 @@ pub struct StoreIdentity {
 
 /// A store of one node's data. All methods take `&self`: reads never wait for a commit.
 pub trait Storage: KeyStates + Send + Sync + 'static {
-    /// Makes the appends and the checkpoint durable, all or nothing, and only then visible to readers. The appends must
+    /// Makes the ops and the checkpoint durable, all or nothing, and only then visible to readers. The ops must
     /// be in order of position and follow the last commit. After an error, none of them is visible and every later
     /// commit fails: what is on disk is unknown until the store is opened again.
-    fn commit(&self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError>;
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError>;
 
     /// Returns the whole state as of the last commit.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError>;

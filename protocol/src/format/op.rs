@@ -147,8 +147,10 @@ pub fn encode(op: &Op) -> Vec<u8> {
     const ENTRY_BYTES: usize = 32;
     /// The usual capacity of a frame has this much room for entries.
     const USUAL_BYTES: usize = 128;
-    let bytes =
-        op.entries.iter().map(|entry| ENTRY_BYTES + entry.key.len() + entry.value.as_ref().map_or(0, Value::size));
+    let bytes = op
+        .entries
+        .iter()
+        .map(|entry| ENTRY_BYTES + entry.key.len() + entry.value.as_ref().map_or(0, Value::stored_bytes));
     dto::seal_with_room(version_of(op), bytes.sum::<usize>().saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 

@@ -117,9 +117,12 @@ pub fn encode(siblings: &Siblings) -> Vec<u8> {
 }
 
 fn encode_with(siblings: &Siblings, pointers: &[ValuePointer]) -> Vec<u8> {
-    let record =
-        SiblingsDto { siblings: List::Borrowed(siblings.iter().as_slice()), pointers: List::Borrowed(pointers) };
-    dto::seal_with_room(version_of(siblings), siblings.iter().map(|sibling| sibling.value.size()).sum(), &record)
+    let record = SiblingsDto { siblings: List::Borrowed(siblings.as_slice()), pointers: List::Borrowed(pointers) };
+    dto::seal_with_room(
+        version_of(siblings),
+        siblings.iter().map(|sibling| sibling.value.stored_bytes()).sum(),
+        &record,
+    )
 }
 
 /// Decodes a record with all values; it has at least one sibling.

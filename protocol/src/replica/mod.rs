@@ -14,7 +14,7 @@
 //! Views and statements show only `applied`, so they never include an op that is not durable. (See [`staging`].)
 //!
 //! A *key state* is the set of a key's [`Siblings`]. The store holds the key states. The replica reads them through
-//! [`KeyStates`] and keeps only those that are staged but not yet persisted.
+//! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`].
 //!
 //! # Causal delivery
 //!
@@ -83,6 +83,7 @@
 mod change;
 mod cluster_clock;
 mod delivery;
+mod dot_cache;
 mod duplicate_ids;
 mod effect;
 mod expiry;
@@ -122,7 +123,7 @@ pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Entry, Key, Op, RequestRecord, TraceContext};
 pub use protocol::{Feature, Protocol};
 pub use removal::Removal;
-pub use siblings::{KeySummary, Sibling, SiblingDots, Siblings};
+pub use siblings::{KeySummary, Sibling, Siblings};
 pub use staging::StagedState;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 pub use value::Value;
@@ -132,6 +133,7 @@ use crate::causality::{
 };
 use cluster_clock::ClusterClock;
 use delivery::DeliveryBuffer;
+use dot_cache::DotCache;
 use duplicate_ids::DuplicateIds;
 use idempotency::IdempotencyCache;
 use link::Link;
@@ -148,12 +150,6 @@ pub trait KeyStates {
     /// Returns the siblings of `key`; empty if the key does not exist. An error never means "no such key". A store
     /// may leave out [values](Sibling::has_value). It keeps the stored value of a sibling that comes back without one.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
-
-    /// Returns the dots of the siblings of `key`. This is enough for a write that replaces all of them, and a store may
-    /// know the dots without a read.
-    fn sibling_dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        Ok(SiblingDots::from(&self.siblings(key)?))
-    }
 }
 
 /// A stored record that could not be read.
@@ -178,6 +174,8 @@ pub struct ReplicaOptions {
     pub max_waiting_ops: usize,
     /// The most bytes of keys and values in the delivery buffer.
     pub max_waiting_bytes: usize,
+    /// The memory of the [dot cache](dot_cache).
+    pub dot_cache_bytes: u64,
     /// This node forwards another node's ops to a peer that made no progress on them for this long.
     pub forward_after_ms: u64,
     /// The age of a peer's statement at which a digest asks for a new one.
@@ -199,6 +197,7 @@ impl ReplicaOptions {
             max_incarnations: MAX_INCARNATIONS,
             max_waiting_ops: 65_536,
             max_waiting_bytes: 64 << 20,
+            dot_cache_bytes: 0,
             forward_after_ms: 500,
             digest_interval_ms: 500,
             digests_per_interval: 8,
@@ -244,6 +243,7 @@ pub struct Replica {
     staged_totals: Totals,
     applied_totals: Totals,
     overlay: Overlay,
+    dot_cache: DotCache,
     pending: VecDeque<Staged>,
     answers: VecDeque<PendingAnswer>,
     buffer: DeliveryBuffer,
@@ -286,6 +286,7 @@ impl Replica {
             staged_totals: checkpoint.totals,
             applied_totals: checkpoint.totals,
             overlay: Overlay::new(seed.boot),
+            dot_cache: DotCache::new(options.dot_cache_bytes, seed),
             pending: VecDeque::new(),
             answers: VecDeque::new(),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),

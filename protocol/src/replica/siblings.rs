@@ -72,9 +72,9 @@ pub struct KeySummary {
 
 /// A key without its values: enough for an op that replaces all of its siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SiblingDots {
-    pub dots: Vec<Dot>,
-    pub summary: KeySummary,
+pub(super) struct SiblingDots {
+    pub(super) dots: Vec<Dot>,
+    pub(super) summary: KeySummary,
 }
 
 impl From<&Siblings> for SiblingDots {
@@ -83,95 +83,103 @@ impl From<&Siblings> for SiblingDots {
     }
 }
 
-/// All values of one key, in order of arrival, the latest last. Empty: the key does not exist.
+/// All values of one key, in order of arrival, the latest last. Empty: the key does not exist. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Siblings(Vec<Sibling>);
+pub struct Siblings(Option<Arc<[Sibling]>>);
 
 impl Siblings {
     /// Sorts the siblings by arrival.
     pub fn new(mut siblings: Vec<Sibling>) -> Self {
         siblings.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
-        Self(siblings)
+        Self::of_sorted(siblings)
+    }
+
+    fn of_sorted(siblings: Vec<Sibling>) -> Self {
+        Self((!siblings.is_empty()).then(|| siblings.into()))
+    }
+
+    pub fn as_slice(&self) -> &[Sibling] {
+        self.0.as_deref().unwrap_or_default()
     }
 
     /// Iterates in order of arrival, the latest last.
     pub fn iter(&self) -> slice::Iter<'_, Sibling> {
-        self.0.iter()
+        self.as_slice().iter()
     }
 
     /// Iterates over the names of the ops that wrote the values.
     pub fn dots(&self) -> impl Iterator<Item = Dot> {
-        self.0.iter().map(|sibling| sibling.dot)
+        self.iter().map(|sibling| sibling.dot)
     }
 
     pub fn get(&self, dot: Dot) -> Option<&Sibling> {
-        self.0.iter().find(|sibling| sibling.dot == dot)
+        self.iter().find(|sibling| sibling.dot == dot)
     }
 
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.as_slice().len()
     }
 
     /// Whether the key does not exist.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_none()
     }
 
     /// Returns the sibling that arrived last on this node. A plain read shows it.
     pub fn latest(&self) -> Option<&Sibling> {
-        self.0.last()
+        self.as_slice().last()
     }
 
     /// Returns the sibling with the highest clock reading, then node, incarnation, counter. It is the same on every
     /// node.
     pub fn newest(&self) -> Option<&Sibling> {
-        self.0.iter().max_by_key(|sibling| (sibling.hlc, sibling.dot))
+        self.iter().max_by_key(|sibling| (sibling.hlc, sibling.dot))
     }
 
     /// Moves the sibling that the op `dot` wrote, if it is there, to this position in the order of arrival.
     pub fn arrived(&mut self, dot: Dot, arrival: u64) {
-        self.0.iter_mut().filter(|sibling| sibling.dot == dot).for_each(|sibling| sibling.arrival = arrival);
-        self.0.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
+        let mut all = self.as_slice().to_vec();
+        all.iter_mut().filter(|sibling| sibling.dot == dot).for_each(|sibling| sibling.arrival = arrival);
+        *self = Self::new(all);
     }
 
     /// Applies one entry of the op `dot`: removes the siblings that it replaces, renews those that it touches, and adds
     /// its value if it has one.
     pub fn apply(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry) {
-        self.0.retain(|sibling| !entry.replaces.contains(&sibling.dot));
-        for sibling in self.0.iter_mut().filter(|sibling| entry.touches.contains(&sibling.dot)) {
+        let mut kept: Vec<_> = self.iter().filter(|sibling| !entry.replaces.contains(&sibling.dot)).cloned().collect();
+        for sibling in kept.iter_mut().filter(|sibling| entry.touches.contains(&sibling.dot)) {
             sibling.expiry = sibling.expiry.max(entry.expiry);
         }
-        if let Some(value) = &entry.value {
-            // Most keys have one sibling, and `push` would make room for four.
-            self.0.reserve_exact(1);
-            self.0.push(Sibling { dot, hlc, arrival, value: value.clone(), expiry: entry.expiry });
-        }
+        *self = match entry.value.clone().map(|value| Sibling { dot, hlc, arrival, value, expiry: entry.expiry }) {
+            Some(added) => Self(Some(kept.into_iter().chain([added]).collect())),
+            None => Self::of_sorted(kept),
+        };
     }
 
     pub fn is_extended(&self) -> bool {
-        self.0.iter().any(Sibling::is_extended)
+        self.iter().any(Sibling::is_extended)
     }
 
     /// Returns the number of values, expired ones included. All parts of a counter are one value, and so are all maps.
     pub fn value_count(&self) -> usize {
-        let parts = self.0.iter().filter(|sibling| sibling.is_part()).count();
-        let maps = self.0.iter().filter(|sibling| sibling.is_map()).count();
-        self.0.len() - parts.saturating_sub(1) - maps.saturating_sub(1)
+        let parts = self.iter().filter(|sibling| sibling.is_part()).count();
+        let maps = self.iter().filter(|sibling| sibling.is_map()).count();
+        self.as_slice().len() - parts.saturating_sub(1) - maps.saturating_sub(1)
     }
 
     pub fn summary(&self) -> KeySummary {
-        let due = self.0.iter().filter_map(|it| Some((self.own_expiry(it).removable_at()?, it.dot.origin.node)));
+        let due = self.iter().filter_map(|it| Some((self.own_expiry(it).removable_at()?, it.dot.origin.node)));
         KeySummary {
             values: self.value_count(),
             removal: due.min().map(|(at, writer)| Removal { writer, at }),
-            has_large_value: self.0.iter().any(|sibling| sibling.value.is_large() || !sibling.has_value()),
+            has_large_value: self.iter().any(|sibling| sibling.value.is_large() || !sibling.has_value()),
         }
     }
 
     /// Returns what clients see at the cluster time `now`: no expired siblings, a counter as one sibling with its sum, and
     /// all maps as one, unless that has no fields.
     pub fn live(self, now: WallMs) -> Self {
-        let is_as_stored = match &self.0[..] {
+        let is_as_stored = match self.as_slice() {
             [only] => only.expiry.is_live(now) && !only.value.is_empty_map(),
             _ => !self.is_extended(),
         };
@@ -208,8 +216,8 @@ impl Siblings {
     /// Iterates over the siblings, each with the expiry that holds for it. A part that never got one has the greatest
     /// of the other parts, because one node may count while another sets the expiry.
     pub(super) fn with_expiries(&self) -> impl Iterator<Item = (&Sibling, Expiry)> {
-        let of_counter = self.0.iter().filter(|sibling| sibling.is_part()).map(|part| part.expiry).max();
-        self.0.iter().map(move |sibling| {
+        let of_counter = self.iter().filter(|sibling| sibling.is_part()).map(|part| part.expiry).max();
+        self.iter().map(move |sibling| {
             let inherited = of_counter.filter(|_| sibling.is_part() && !sibling.expiry.is_set());
             (sibling, inherited.unwrap_or(self.own_expiry(sibling)))
         })
@@ -220,7 +228,7 @@ impl Siblings {
         if !sibling.value.is_empty_map() {
             return sibling.expiry;
         }
-        let with_fields = self.0.iter().filter(|other| other.is_map() && !other.value.is_empty_map());
+        let with_fields = self.iter().filter(|other| other.is_map() && !other.value.is_empty_map());
         with_fields.map(|other| other.expiry).reduce(last_to_end).unwrap_or(sibling.expiry)
     }
 

@@ -2,10 +2,11 @@
 //! result of the commit.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, DefaultHasher, Hasher};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use siphasher::sip::SipHasher13;
 
 use super::delivery::ReceivedOp;
 use super::effect::{
@@ -21,17 +22,15 @@ use crate::causality::{CausalContext, Dot, Hlc, NodeId, WallMs};
 #[derive(Debug)]
 pub(super) struct Overlay(IndexMap<Key, (u64, Siblings), SeededHasher>);
 
-/// Begins each hash with bits that clients don't know, so that they can't choose colliding keys.
+/// Hashes with bits that clients don't know, so that they can't choose colliding keys.
 #[derive(Debug)]
 struct SeededHasher(u64);
 
 impl BuildHasher for SeededHasher {
-    type Hasher = DefaultHasher;
+    type Hasher = SipHasher13;
 
-    fn build_hasher(&self) -> DefaultHasher {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u64(self.0);
-        hasher
+    fn build_hasher(&self) -> SipHasher13 {
+        SipHasher13::new_with_keys(self.0, 0)
     }
 }
 
@@ -127,10 +126,7 @@ impl Replica {
 
     /// Returns the dots of a key's siblings as of the last staged op.
     pub(super) fn staged_dots(&self, key: &str, states: &dyn KeyStates) -> Result<SiblingDots, Unreadable> {
-        match self.overlay.get(key) {
-            Some(siblings) => Ok(siblings.into()),
-            None => states.sibling_dots(key),
-        }
+        self.dot_cache.get(key).map_or_else(|| Ok((&self.staged_siblings(key, states)?).into()), Ok)
     }
 
     /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read.
@@ -167,6 +163,7 @@ impl Replica {
             siblings.apply(op.dot, op.hlc, self.position, entry);
             self.staged_totals.remove(before.values);
             self.staged_totals.add(siblings.value_count());
+            self.dot_cache.replace(&entry.key, &siblings);
             self.overlay.0.insert(entry.key.clone(), (self.position, siblings.clone()));
             let counts = entry.is_add() || (entry.value.is_none() && !entry.is_touch());
             let sum = if counts { siblings.sum(self.cluster_time()) } else { None };
@@ -193,6 +190,7 @@ impl Replica {
             // If a key can't be read, this op and the `ready` ones are dropped. They were not acknowledged, so they
             // come again.
             let mut keys = Vec::with_capacity(op.entries.len());
+            self.dot_cache.prefetch(op.entries.iter().map(|entry| &entry.key));
             for entry in &op.entries {
                 let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
                 let replaces_all = dots.iter().all(|dot| entry.replaces.contains(dot));
@@ -262,6 +260,7 @@ impl Replica {
             effects.push(Effect::Pushed { request: answer.request, outcome: Err(Rejection::ReadOnly) });
         }
         self.overlay.0.clear();
+        self.dot_cache.clear();
         self.buffer.clear();
         self.staged = self.applied.clone();
         self.staged_totals = self.applied_totals;

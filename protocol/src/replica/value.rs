@@ -69,6 +69,11 @@ impl Value {
         }
     }
 
+    /// Returns about how long the value's encoding is.
+    pub fn stored_bytes(&self) -> usize {
+        self.map().map_or(self.size(), |map| map.stored_bytes())
+    }
+
     /// Whether the value is so long that a store should avoid copies of it. Maps never count as large.
     pub fn is_large(&self) -> bool {
         self.map().is_none() && self.size() >= Self::LARGE_BYTES

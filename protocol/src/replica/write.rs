@@ -75,6 +75,7 @@ impl Replica {
         };
         let (entries, keys) = (Vec::with_capacity(changes.len()), Vec::with_capacity(changes.len()));
         let mut prepared = PreparedWrite { entries, keys, sums: Vec::new(), removals: 0 };
+        self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
             prepared.sums.extend(change.value().and_then(Value::counter));
             let (entry, before) = match change {

@@ -3,7 +3,7 @@
 //! Promises: there is one transfer at a time. A chunk that is repeated or comes too early changes nothing; the answer
 //! says how far the state is here. A sender may stop at any time: nothing of its state is visible before the
 //! installation, and another sender can take over. A transfer that is no longer needed or has stalled holds neither
-//! disk space nor log. Chunks are written to the disk, so the owner thread must not take them. The owner thread may end
+//! disk space nor log. Chunks are written to the disk, so the owner must not take them. The owner may end
 //! a transfer, because that does not wait for the disk.
 
 use std::collections::BTreeSet;

@@ -107,7 +107,7 @@ pub(super) fn conflicts_and_removals_are_listed<S: Subject>() {
             if !step.ends_commit {
                 continue;
             }
-            store.commit(&group, &model.checkpoint).unwrap();
+            store.commit(&group.clone().into(), &model.checkpoint).unwrap();
             let committed: Vec<StoredOp> = group.iter().map(StoredOp::from).collect();
             group.clear();
             if step.reopens {
@@ -127,7 +127,8 @@ pub(super) fn conflicts_and_removals_are_listed<S: Subject>() {
             }
             for (key, siblings) in &model.states {
                 prop_assert_eq!(&snapshot.siblings(key).unwrap(), siblings);
-                prop_assert_eq!(store.sibling_dots(key).unwrap(), siblings.into());
+                prop_assert!(store.siblings(key).unwrap().dots().eq(siblings.dots()));
+                prop_assert_eq!(store.siblings(key).unwrap().summary().removal, siblings.summary().removal);
             }
             let all = BatchLimit { ops: usize::MAX, bytes: usize::MAX };
             prop_assert_eq!(store.ops_after(committed[0].position - 1, all).unwrap(), committed);

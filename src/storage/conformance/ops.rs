@@ -16,7 +16,7 @@ pub(super) fn ops_come_in_order_of_position<S: Subject>() {
         counters[turn] += 1;
         appended.push(log.append(&store, origins[turn].dot(counters[turn]), &[("k", Some("v"))]));
     }
-    store.commit(&appended, &log.checkpoint).unwrap();
+    store.commit(&appended.clone().into(), &log.checkpoint).unwrap();
     let all = origins.map(|origin| range(origin, 1, 9));
     let expected: Vec<StoredOp> = appended.iter().map(stored).collect();
     assert_eq!(store.ops(&all, ALL).unwrap(), expected);
@@ -70,7 +70,7 @@ pub(super) fn the_log_is_read_on_from_any_position<S: Subject>() {
         });
         // Ops are not visible before the commit.
         assert_eq!(store.ops_after(0, ALL).unwrap(), all);
-        store.commit(&appends, &log.checkpoint).unwrap();
+        store.commit(&appends.clone().into(), &log.checkpoint).unwrap();
         all.extend(appends.iter().map(stored));
         check(&store, &all);
         if round == 2 {
@@ -99,7 +99,7 @@ pub(super) fn the_bytes_of_ops_are_known<S: Subject>() {
         log.append(&store, other.dot(1), &[("c", Some("2"))]),
         log.append(&store, own.dot(3), &[("d", Some("a still longer value"))]),
     ];
-    store.commit(&together, &log.checkpoint).unwrap();
+    store.commit(&together.clone().into(), &log.checkpoint).unwrap();
     check(&store);
     drop(store);
     let (store, _) = subject.open();
@@ -122,7 +122,7 @@ pub(super) fn recent_idempotency_keys_are_recovered<S: Subject>() {
             }
             append
         });
-        store.commit(&appends, &log.checkpoint).unwrap();
+        store.commit(&appends.clone().into(), &log.checkpoint).unwrap();
         appends.iter().for_each(|append| expected.note(append.position, &append.op));
     }
     drop(store);

@@ -11,7 +11,7 @@ pub(super) fn siblings_keep_their_order_of_arrival<S: Subject>() {
     let mut log = Log::default();
     for (node, value) in [(2, "first"), (0, "second"), (1, "third")] {
         let append = log.append_with(&store, origin(node, 7).dot(1), vec![], &[("k", Some(value))], |_| false);
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
     }
     let before = store.siblings("k").unwrap();
     assert_eq!(values(&before), ["first", "second", "third"]);
@@ -33,7 +33,7 @@ pub(super) fn siblings_are_whole_whatever_their_size<S: Subject>() {
         let value = (counter % 7 != 0).then_some(&*value);
         let replaces = |held: Dot| (held.counter + counter) % 5 < counter / 20 % 6;
         let append = log.append_with(&store, dot, vec![], &[("a", value), ("b", Some("small"))], replaces);
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
         if counter % 17 == 0 {
             drop(store);
             store = subject.open().0;

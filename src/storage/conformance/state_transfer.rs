@@ -121,7 +121,7 @@ fn content(keys: impl IntoIterator<Item = (impl AsRef<str>, Siblings)>) -> Vec<(
 
 fn commit(store: &impl Storage, appends: &[Append], node: &Node) {
     if !appends.is_empty() {
-        store.commit(appends, &node.checkpoint).unwrap();
+        store.commit(&appends.to_vec().into(), &node.checkpoint).unwrap();
     }
 }
 

@@ -40,7 +40,7 @@ impl<S: Subject> StoreFixture<S> {
                 self.checkpoints.push(self.log.checkpoint.clone());
                 append
             });
-            store.commit(&appends, &self.log.checkpoint).unwrap();
+            store.commit(&appends.clone().into(), &self.log.checkpoint).unwrap();
             self.ops.extend(appends.iter().map(stored));
         }
     }

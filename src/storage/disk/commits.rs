@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
 use super::directory::POINTER_FORMAT;
@@ -15,11 +16,10 @@ use super::{DiskOptions, record};
 use crate::causality::{Ancestry, VersionVector};
 use crate::format::base::Base;
 use crate::replica::{Append, Checkpoint, InstalledState, KeyUpdate};
-use crate::storage::StorageError;
 use crate::storage::oplog::{Appender, OpLog};
+use crate::storage::{CommitBatch, StorageError};
 
-/// For each byte that it appends, a commit reads so many of the value files that are to be freed. So files are freed
-/// faster than they are written.
+/// If trims are too slow to free value files, a commit reads so many bytes of them for each byte that it appends.
 const RECLAIMED_PER_BYTE: usize = 2;
 const RECLAIMED_PER_TRIM_BYTES: usize = 16 << 20;
 
@@ -40,25 +40,27 @@ pub(super) struct CommitState {
 impl CommitState {
     pub(super) fn write(
         &mut self,
-        appends: &[Append],
+        batch: &CommitBatch,
         checkpoint: &Checkpoint,
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
         let Self { reclaimer, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
-        keys.engine().compactor.wait_for_room()?;
+        let (engine, appends) = (keys.engine(), &batch.appends);
+        engine.compactor.wait_for_room()?;
         if appends.iter().any(|append| append.op.is_extended()) {
-            keys.engine().directory.allow_extended().map_err(StorageError::Log)?;
+            engine.directory.allow_extended().map_err(StorageError::Log)?;
         }
-        let durable = appender.append(appends, checkpoint, || base(keys, before, floor))?;
-        let engine = keys.engine();
-        let mut pointers = if is_cut_off { NewPointers::new() } else { value_files::pointers(appends, &durable) };
-        let may_point = || engine.directory.allow_out_of_line(POINTER_FORMAT) && engine.files.link(&durable);
-        if !pointers.is_empty() && !may_point() {
-            pointers.clear();
-        }
+        let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
+        let may_point = !batch.large_values.is_empty()
+            && !is_cut_off
+            && engine.directory.allow_out_of_line(POINTER_FORMAT)
+            && engine.files.link(&durable);
+        let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };
         // Readers don't see the changes before the next snapshot is published.
-        reclaimer.advance(engine, RECLAIMED_PER_BYTE * durable.bytes());
-        change(keys, appends, checkpoint, pointers)?;
+        if reclaimer.is_behind() {
+            reclaimer.advance(engine, RECLAIMED_PER_BYTE * batch.bytes());
+        }
+        change(keys, batch, checkpoint, pointers)?;
         if engine.is_full() {
             engine.seal(checkpoint);
         }
@@ -131,15 +133,15 @@ pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, floor: &VersionVect
 /// Changes the keys in memory.
 fn change<'a>(
     keys: &KeyStore,
-    appends: &'a [Append],
+    batch: &'a CommitBatch,
     checkpoint: &Checkpoint,
     pointers: NewPointers<'a>,
 ) -> Result<(), StorageError> {
     // If several ops write a key, only its last state counts.
-    let mut states = IndexMap::<&str, _>::with_capacity(appends.iter().map(|append| append.states.len()).sum());
+    let mut states = IndexMap::<&str, _, _>::with_capacity_and_hasher(batch.entry_count(), RandomState::default());
     let mut records = Vec::new();
     let mut indexes = IndexChanges::default();
-    for Append { op, states: after, .. } in appends {
+    for Append { op, states: after, .. } in &batch.appends {
         for KeyUpdate { key, before, siblings, .. } in after {
             indexes.note(key, *before, siblings.summary());
             states.insert(key, siblings);
@@ -150,7 +152,6 @@ fn change<'a>(
     }
     for (key, siblings) in &states {
         keys.hot.replace(key, checkpoint.position, siblings);
-        keys.only_dots.replace(key, siblings);
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);

@@ -16,7 +16,6 @@ use super::directory::LockedDirectory;
 use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;
-use super::only_dots::OnlyDotCache;
 use crate::storage::damage::{DamageCount, DamageTracker};
 use crate::storage::{StorageError, files};
 
@@ -37,7 +36,6 @@ pub(super) struct Generation {
 pub(super) struct KeyStore {
     pub(super) generation: Generation,
     pub(super) hot: HotKeyCache,
-    pub(super) only_dots: OnlyDotCache,
     pub(super) empty_ranges: EmptyRanges,
 }
 
@@ -120,8 +118,7 @@ impl Drop for Generation {
 
 impl KeyStore {
     pub(super) fn new(generation: Generation, options: DiskOptions) -> Self {
-        let (hot, only_dots) = (HotKeyCache::new(options.hot_bytes), OnlyDotCache::new(options.dot_cache_bytes));
-        Self { generation, hot, only_dots, empty_ranges: EmptyRanges::default() }
+        Self { generation, hot: HotKeyCache::new(options.hot_bytes), empty_ranges: EmptyRanges::default() }
     }
 
     pub(super) fn engine(&self) -> &Engine {

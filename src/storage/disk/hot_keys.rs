@@ -1,58 +1,91 @@
-//! A [versioned cache](super::versioned_cache) for the siblings of frequently read keys. Only reads add entries.
+//! A versioned cache for the siblings of frequently read keys. Only reads add entries.
+//!
+//! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
+//! shard's lock only for one look-up.
+//!
+//! An entry is valid from the position at which it was read or written, until a commit writes the key. A commit
+//! replaces the entry *before* the commit becomes visible. So a reader of an older state may find an entry that is too
+//! new: it asks the engine. A reader adds an entry only if no commit has written to the shard since the state that it
+//! reads. Otherwise the key may have changed meanwhile, and the stale entry would stay.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use foldhash::quality::RandomState;
 use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
 
-use super::versioned_cache::{VersionedCache, VersionedEntry};
 use crate::replica::{Key, Sibling, Siblings};
 
+/// With the default settings, a shard has room for the largest value.
+const SHARDS: u64 = 32;
 /// The memory that an entry takes besides its text: a slot of the cache, allocations, fields of siblings.
 const ENTRY_BYTES: usize = 128;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
 pub(super) struct HotKeyCache {
-    cache: VersionedCache<Key, Siblings, StateWeighter>,
+    shards: Vec<Mutex<CacheShard>>,
     hasher: RandomState,
 }
 
-#[derive(Clone)]
+struct CacheShard {
+    /// The position of the last commit that wrote a key of this shard, cached or not.
+    changed: u64,
+    entries: Cache<Key, VersionedEntry, StateWeighter>,
+}
+
+struct VersionedEntry {
+    /// The siblings are valid from this position on.
+    position: u64,
+    siblings: Siblings,
+}
+
 struct StateWeighter;
 
-impl Weighter<Key, VersionedEntry<Siblings>> for StateWeighter {
-    fn weight(&self, key: &Key, state: &VersionedEntry<Siblings>) -> u64 {
-        let values = state.value.iter().map(|sibling| sibling.value.size() + SIBLING_BYTES);
+impl Weighter<Key, VersionedEntry> for StateWeighter {
+    fn weight(&self, key: &Key, entry: &VersionedEntry) -> u64 {
+        let values = entry.siblings.iter().map(|sibling| sibling.value.size() + SIBLING_BYTES);
         (ENTRY_BYTES + key.len() + values.sum::<usize>()) as u64
     }
 }
 
 impl HotKeyCache {
     pub(super) fn new(bytes: u64) -> Self {
-        Self {
-            cache: VersionedCache::new(bytes, bytes / (2 * ENTRY_BYTES as u64), &StateWeighter),
-            hasher: RandomState::new(),
-        }
+        let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
+        let shard =
+            |_| CacheShard { changed: 0, entries: Cache::with_weighter(estimate, bytes / SHARDS, StateWeighter) };
+        Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
     }
 
     /// The siblings of `key` in the state at `position`, if they are cached.
     pub(super) fn get(&self, key: &str, position: u64) -> Option<Siblings> {
-        self.cache.shard(self.hasher.hash_one(key)).get(key, position)
+        self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.siblings.clone())
     }
 
-    /// Caches siblings that were read from the state at `position`.
+    /// Caches siblings that were read from the state at `position`, unless a later commit wrote to the shard.
     pub(super) fn keep(&self, key: &str, position: u64, siblings: &Siblings) {
-        self.cache.shard(self.hasher.hash_one(key)).keep(key, position, siblings);
+        let mut shard = self.shard(key);
+        if shard.changed <= position {
+            shard.entries.insert(key.into(), VersionedEntry { position, siblings: siblings.clone() });
+        }
     }
 
     /// Updates the cache for a commit up to `position`, before that is visible. Siblings without all their values are
     /// not cached.
     pub(super) fn replace(&self, key: &str, position: u64, siblings: &Siblings) {
-        let mut shard = self.cache.shard(self.hasher.hash_one(key));
-        if siblings.iter().all(Sibling::has_value) {
-            shard.replace(key, position, siblings);
-        } else {
-            shard.put(key.into(), position, None);
+        let mut shard = self.shard(key);
+        shard.changed = position;
+        if !siblings.iter().all(Sibling::has_value) {
+            shard.entries.remove(key);
+        } else if shard.entries.contains_key(key) {
+            // A change in place would not make room for a longer value.
+            shard.entries.insert(key.into(), VersionedEntry { position, siblings: siblings.clone() });
         }
+    }
+
+    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard> {
+        // A panic can lose an entry, but never leave a wrong one.
+        self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -108,7 +141,13 @@ mod tests {
         for key in 0..100_000 {
             hot.keep(&format!("key {key}"), 1, &written_at(1));
         }
-        let (weight, _) = hot.cache.size();
-        assert!(weight <= 1 << 20 && weight > 1 << 19, "{weight}");
+        let weight = || hot.shards.iter().map(|shard| shard.lock().expect("it is free").entries.weight()).sum::<u64>();
+        assert!(weight() <= 1 << 20 && weight() > 1 << 19, "{}", weight());
+        let longer =
+            Siblings::new(vec![Sibling { value: "v".repeat(2_000).into(), ..written_at(2).as_slice()[0].clone() }]);
+        for key in 0..100_000 {
+            hot.replace(&format!("key {key}"), 2, &longer);
+        }
+        assert!(weight() <= 1 << 20, "{} after the values have grown", weight());
     }
 }

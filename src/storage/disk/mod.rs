@@ -9,8 +9,7 @@
 //! store replays the ops that the log has after that commit. So a commit needs only one sync, and opening notices if
 //! log and keys don't match.
 //!
-//! There is no separate thread for syncs. With one, the keys could change during the sync, but the handover between the
-//! threads costs more than it saves: writes were 6 % slower in the benchmark.
+//! The keys could change during the sync, but the handover to another thread costs more than it saves.
 //!
 //! No other process may open the directory or change its files.
 
@@ -23,7 +22,6 @@ mod engine;
 mod generation;
 mod hot_keys;
 mod indexes;
-mod only_dots;
 mod out_of_line;
 mod read_versions;
 mod reclaim;
@@ -36,7 +34,6 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod value_files;
-mod versioned_cache;
 mod write_buffer;
 
 pub use directory_builder::DirectoryBuilder;
@@ -61,13 +58,11 @@ use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files;
 use super::oplog;
 use super::{
-    BatchLimit, DiskSpace, Holds, LogHold, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
+    BatchLimit, CommitBatch, DiskSpace, Holds, LogHold, LogId, LogRun, LogSize, MergeBase, OpenError, PeerState,
+    Snapshot, StateBuilder, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
 };
 use crate::causality::VersionVector;
-use crate::replica::{
-    Append, Checkpoint, InstalledState, KeyStates, OpRange, Recovered, SiblingDots, Siblings, Unreadable,
-};
+use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Siblings, Unreadable};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -81,8 +76,6 @@ pub struct DiskOptions {
     pub cache_bytes: u64,
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
-    /// Cache for sibling dots: all that a write must know about the value that it replaces.
-    pub dot_cache_bytes: u64,
     /// Buffer for changes that are not in a table yet. Sustained writes take up to five times as much.
     pub write_buffer_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
@@ -92,13 +85,11 @@ pub struct DiskOptions {
 }
 
 impl DiskOptions {
-    /// The defaults, with `bytes` of memory for all caches together.
+    /// The defaults, with `bytes` of memory for both caches together.
     pub fn with_caches(bytes: u64) -> Self {
-        let eighth = bytes / 8;
         Self {
-            cache_bytes: 2 * eighth,
-            hot_bytes: 3 * eighth,
-            dot_cache_bytes: 3 * eighth,
+            cache_bytes: bytes / 3 * 2,
+            hot_bytes: bytes / 3,
             write_buffer_bytes: 32 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
@@ -113,7 +104,7 @@ impl DiskOptions {
 
 impl Default for DiskOptions {
     fn default() -> Self {
-        Self::with_caches(192 << 20)
+        Self::with_caches(144 << 20)
     }
 }
 
@@ -215,12 +206,12 @@ fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> 
 }
 
 impl Storage for DiskStorage {
-    fn commit(&self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
         // Reset only after success: it stays set if the engine panics.
         commits.failed = true;
-        check_order(commits.appender.last_position(), appends, checkpoint)?;
-        commits.write(appends, checkpoint, self.is_cut_off.load(Relaxed))?;
+        check_order(commits.appender.last_position(), &batch.appends, checkpoint)?;
+        commits.write(batch, checkpoint, self.is_cut_off.load(Relaxed))?;
         self.publish(&commits);
         commits.failed = false;
         Ok(())
@@ -352,9 +343,5 @@ impl Storage for DiskStorage {
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.shared.published.load().siblings_in_line(key)?)
-    }
-
-    fn sibling_dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        Ok(self.shared.published.load().sibling_dots(key)?)
     }
 }

@@ -8,6 +8,9 @@ use crate::replica::{Checkpoint, Value};
 use crate::storage::oplog::LogFileReader;
 use crate::storage::{StorageError, files};
 
+/// A few files may wait: clients often replace their last values soon, which saves reading the files.
+const MAX_WAITING_FILES: usize = 4;
+
 #[derive(Default)]
 pub(super) struct Reclaimer {
     /// The files to empty, the least used last.
@@ -40,6 +43,10 @@ impl Reclaimer {
                 }
             });
         }
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.queue.len() > MAX_WAITING_FILES
     }
 
     /// Reads about `bytes` of the chosen files, but stops when the write buffer is full. A file that can't be read stays

@@ -11,7 +11,7 @@ use super::record;
 use crate::causality::{VersionVector, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
-use crate::replica::{Checkpoint, Key, Removal, SiblingDots, Siblings};
+use crate::replica::{Checkpoint, Key, Removal, Siblings};
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
 
 pub(super) struct DiskSnapshot {
@@ -29,11 +29,6 @@ impl DiskSnapshot {
         let Checkpoint { position, vector, .. } = checkpoint;
         let (full_compactions, version) = (keys.engine().compactor.full_compactions(), keys.engine().now());
         Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
-    }
-
-    /// The dots of a key's siblings, in this snapshot or a later one.
-    pub(super) fn sibling_dots(&self, key: &str) -> Result<SiblingDots, StorageError> {
-        self.keys.only_dots.get(key).map_or_else(|| Ok((&self.siblings_in_line(key)?).into()), Ok)
     }
 
     /// All keys after `after`, with their siblings.

@@ -16,7 +16,8 @@ use lsm_tree::SeqNo;
 use crate::causality::Dot;
 use crate::format;
 use crate::format::siblings::ValuePointer;
-use crate::replica::{Append, Entry, Value};
+use crate::replica::Value;
+use crate::storage::batch::{CommitBatch, LargeValue};
 use crate::storage::oplog::DurableCommit;
 use crate::storage::{StorageError, files};
 
@@ -26,19 +27,13 @@ const UNFINISHED: &str = "new";
 /// The large values of a commit, by their op and key.
 pub(super) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
 
-pub(super) fn pointers<'a>(appends: &'a [Append], commit: &DurableCommit) -> NewPointers<'a> {
-    let large = |entry: &'a Entry| entry.value.as_ref().filter(|value| value.is_large());
-    let (mut pointers, (file, _)) = (NewPointers::new(), commit.file());
-    let ops = appends.iter().map(|append| &append.op).zip(commit.offsets());
-    for (op, start) in ops.filter(|(op, _)| op.entries.iter().any(|entry| large(entry).is_some())) {
-        for (entry, end) in op.entries.iter().zip(format::op::value_ends(op)) {
-            let Some(bytes) = large(entry).map(Value::bytes) else { continue };
-            let (offset, length) = (start + (end - bytes.len()) as u64, bytes.len() as u32);
-            let pointer = ValuePointer { dot: op.dot, file, offset, length, checksum: crc32fast::hash(&bytes) };
-            pointers.insert((op.dot, &entry.key), pointer);
-        }
-    }
-    pointers
+pub(super) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
+    let pointers = batch.large_values.iter().map(|value| {
+        let LargeValue { op, offset, length, checksum, .. } = *value;
+        let (dot, (file, _)) = (batch.ops[op].dot, commit.file());
+        ((dot, &*value.key), ValuePointer { dot, file, offset: commit.offset(op) + offset, length, checksum })
+    });
+    pointers.collect()
 }
 
 pub(super) struct ValueFiles {

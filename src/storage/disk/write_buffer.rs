@@ -5,11 +5,12 @@
 //! One thread writes. It and the readers hold the lock only for one record, or for a few keys.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::iter;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
+use foldhash::quality::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};

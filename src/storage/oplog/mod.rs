@@ -6,7 +6,7 @@
 //!
 //! The log is a directory of *segments* ([`segment`]). A segment begins with the state before it ([`Base`]), which also
 //! names the generation of the keys; the log can be trimmed up to there. Then come records ([`record`]): the ops of a
-//! commit, and one that ends it. A commit takes one write and one `fdatasync`. Files are preallocated with zeros, so
+//! commit, and one that ends it. A commit takes one `fdatasync`. Files are preallocated with zeros, so
 //! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
 //! only the last segment.
 //!
@@ -28,7 +28,8 @@ mod tests;
 mod trim;
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,16 +43,18 @@ use self::record::LogRecord;
 use self::segment::{RecordStep, Segment};
 use self::tail::LogTail;
 use super::damage::DamageCount;
-use super::{LogSize, StorageError, StoredOp};
+use super::{LogSize, StorageError, StoredOp, files};
 use crate::causality::{Dot, Hlc, VersionVector};
 use crate::format::FormatError;
 use crate::format::base::Base;
-use crate::replica::{Append, Checkpoint};
+use crate::replica::Checkpoint;
 
 /// How far files are filled with zeros ahead of the last commit.
 const PREALLOCATE_BYTES: u64 = 1 << 20;
+/// The zeros of one write. Linux may cache a long write as one large folio, and each sync then walks over all its blocks.
+static ZEROS: [u8; 16 << 10] = [0; _];
 /// After a commit of this size, the file is not filled: writing each byte twice would cost more than the syncs save.
-const LARGE_COMMIT_BYTES: usize = 64 << 10;
+const LARGE_COMMIT_BYTES: u64 = 64 << 10;
 
 /// The committed part of the log, for readers.
 #[derive(Debug)]
@@ -94,31 +97,28 @@ pub(super) struct Appender {
     preallocated: u64,
     /// The position of the next op.
     next: u64,
-    buffer: Vec<u8>,
     segment_bytes: u64,
 }
 
 /// A durable commit that readers don't see yet.
 #[must_use]
-pub(super) struct DurableCommit {
-    ops: Vec<(StoredOp, LogPlace)>,
+pub(super) struct DurableCommit<'a> {
+    ops: &'a [StoredOp],
+    /// For each op, where its record begins in the file, and where its own bytes do.
+    heads: Vec<Range<u64>>,
     segment: Arc<Segment>,
     end: u64,
 }
 
-impl DurableCommit {
-    /// Returns the file that has the commit: the position of its first op, and its path.
+impl DurableCommit<'_> {
+    /// Returns the file: the position of its first op, and its path.
     pub(super) fn file(&self) -> (u64, &Path) {
         (self.segment.first, &self.segment.path)
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.ops.iter().map(|(op, _)| op.bytes.len()).sum()
-    }
-
-    /// Iterates over the offsets in that file at which the `format::op` bytes of the ops begin.
-    pub(super) fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.ops.iter().map(|(op, place)| place.offset + record::bytes_before(op) as u64)
+    /// Returns where the `format::op` bytes of the op with this index begin in the file.
+    pub(super) fn offset(&self, op: usize) -> u64 {
+        self.heads[op].end
     }
 }
 
@@ -266,37 +266,47 @@ impl Appender {
     /// Appends ops to the log and syncs them, with the clock reading and totals of the checkpoint. `base` returns
     /// the state before them, for a new segment. After an error, nothing may be appended: what is on disk is unknown
     /// until the log is opened again.
-    pub(super) fn append(
+    pub(super) fn append<'a>(
         &mut self,
-        appends: &[Append],
+        ops: &'a [StoredOp],
         checkpoint: &Checkpoint,
         base: impl FnOnce() -> Base,
-    ) -> Result<DurableCommit, StorageError> {
+    ) -> Result<DurableCommit<'a>, StorageError> {
         if self.end >= self.segment_bytes && self.end > self.segment.start {
             self.begin_segment(self.next, Some(base()))?;
         }
-        let salt = self.segment.salt;
-        self.buffer.clear();
-        let mut ops = Vec::with_capacity(appends.len());
-        for op in appends.iter().map(StoredOp::from) {
-            let place = LogPlace { segment: self.segment.first, offset: self.end + self.buffer.len() as u64 };
-            record::write_op(&mut self.buffer, salt, &op);
-            ops.push((op, place));
+        let (salt, start) = (self.segment.salt, self.end);
+        // The ops are not copied: the buffer has only what stands between them.
+        let (mut buffer, mut heads) = (Vec::new(), Vec::with_capacity(ops.len()));
+        for op in ops {
+            let before = buffer.len();
+            record::write_op_head(&mut buffer, salt, op);
+            let head = self.end..self.end + (buffer.len() - before) as u64;
+            self.end = head.end + op.bytes.len() as u64;
+            heads.push(head);
         }
         let Checkpoint { position, hlc, totals, .. } = *checkpoint;
-        record::write_commit(&mut self.buffer, salt, &CommitRecord { start: self.end, position, hlc, totals });
-        self.write().map_err(StorageError::Log)?;
-        self.next = position + 1;
-        Ok(DurableCommit { ops, segment: self.segment.clone(), end: self.end })
+        record::write_commit(&mut buffer, salt, &CommitRecord { start, position, hlc, totals });
+        let (mut rest, mut parts) = (&buffer[..], Vec::with_capacity(2 * ops.len() + 1));
+        for (op, head) in ops.iter().zip(&heads) {
+            let (head, after) = rest.split_at((head.end - head.start) as usize);
+            parts.extend([head, &op.bytes].map(IoSlice::new));
+            rest = after;
+        }
+        parts.push(IoSlice::new(rest));
+        (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
+        self.write(&mut parts, start).map_err(StorageError::Log)?;
+        Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
-    fn write(&mut self) -> io::Result<()> {
+    fn write(&mut self, commit: &mut [IoSlice], start: u64) -> io::Result<()> {
         let Segment { file, .. } = &*self.segment;
-        file.write_all_at(&self.buffer, self.end)?;
-        self.end += self.buffer.len() as u64;
-        if self.end > self.preallocated && self.buffer.len() < LARGE_COMMIT_BYTES {
+        files::write_all_at(file, commit, start)?;
+        if self.end > self.preallocated && self.end - start < LARGE_COMMIT_BYTES {
             self.preallocated = self.end + PREALLOCATE_BYTES;
-            file.write_all_at(&vec![0; PREALLOCATE_BYTES as usize], self.end)?;
+            for offset in (self.end..self.preallocated).step_by(ZEROS.len()) {
+                file.write_all_at(&ZEROS, offset)?;
+            }
         }
         file.sync_data()
     }
@@ -305,12 +315,13 @@ impl Appender {
     pub(super) fn publish(&self, durable: DurableCommit) -> Result<(), StorageError> {
         let mut committed = self.log.committed.write().unwrap_or_else(PoisonError::into_inner);
         let Committed { segments, index, tail, next } = &mut *committed;
-        let last = durable.ops.last().map_or(*next - 1, |(op, _)| op.position);
+        let last = durable.ops.last().map_or(*next - 1, |op| op.position);
         segments.insert(self.segment.first, CommittedSegment { segment: self.segment.clone(), end: durable.end, last });
-        for (op, place) in durable.ops {
+        for (op, head) in durable.ops.iter().zip(durable.heads) {
+            let place = LogPlace { segment: self.segment.first, offset: head.start };
             index.note(op.dot, op.position, place, op.bytes.len() as u64)?;
             *next = op.position + 1;
-            tail.push(op);
+            tail.push(op.clone());
         }
         Ok(())
     }

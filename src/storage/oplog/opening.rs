@@ -49,8 +49,8 @@ pub(in crate::storage) fn open(
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
     let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
-    let (directory, buffer) = (directory.to_owned(), Vec::new());
-    let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, buffer, segment_bytes };
+    let directory = directory.to_owned();
+    let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, segment_bytes };
     Ok((appender, log))
 }
 

@@ -46,22 +46,16 @@ pub(in crate::storage) struct CommitRecord {
     pub(in crate::storage) totals: Totals,
 }
 
-pub(super) fn write_op(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
-    write(buffer, salt, |buffer| {
+/// Writes the record of an op, up to the op's bytes.
+pub(super) fn write_op_head(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
+    write(buffer, salt, &op.bytes, |buffer| {
         buffer.push(if op.sums.is_empty() { OP } else { OP_WITH_SUMS });
         buffer.extend_from_slice(&op.position.to_le_bytes());
         if !op.sums.is_empty() {
             buffer.extend_from_slice(&(op.sums.len() as u32).to_le_bytes());
         }
         op.sums.iter().for_each(|sum| write_sum(buffer, sum));
-        buffer.extend_from_slice(&op.bytes);
     });
-}
-
-/// Returns how many bytes of an op's record come before the op.
-pub(super) fn bytes_before(op: &StoredOp) -> usize {
-    let sums = if op.sums.is_empty() { 0 } else { size_of::<u32>() + op.sums.len() * size_of::<SumBytes>() };
-    HEADER_BYTES + size_of_val(&OP) + size_of_val(&op.position) + sums
 }
 
 fn write_sum(buffer: &mut Vec<u8>, &EntrySum { entry, sum, previous }: &EntrySum) {
@@ -79,7 +73,7 @@ pub(super) fn read_sum(bytes: &SumBytes) -> EntrySum {
 }
 
 pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
-    write(buffer, salt, |buffer| {
+    write(buffer, salt, &[], |buffer| {
         buffer.push(BASE);
         buffer.extend_from_slice(base);
     });
@@ -87,7 +81,7 @@ pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
 
 pub(super) fn write_commit(buffer: &mut Vec<u8>, salt: u32, commit: &CommitRecord) {
     let Totals { keys, conflicts, siblings } = commit.totals;
-    write(buffer, salt, |buffer| {
+    write(buffer, salt, &[], |buffer| {
         buffer.push(COMMIT);
         for number in [commit.start, commit.position, commit.hlc.0, keys, conflicts, siblings] {
             buffer.extend_from_slice(&number.to_le_bytes());
@@ -95,12 +89,14 @@ pub(super) fn write_commit(buffer: &mut Vec<u8>, salt: u32, commit: &CommitRecor
     });
 }
 
-fn write(buffer: &mut Vec<u8>, salt: u32, body: impl FnOnce(&mut Vec<u8>)) {
+/// Writes a record without the [frame](crate::format::frame) at its end, if it has one.
+fn write(buffer: &mut Vec<u8>, salt: u32, frame: &[u8], body: impl FnOnce(&mut Vec<u8>)) {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_BYTES]);
     body(buffer);
-    let length = u32::try_from(buffer.len() - start - HEADER_BYTES).expect("a request is much smaller than 4 GiB");
-    let checksum = checksum(salt, length, &buffer[start + HEADER_BYTES..]);
+    let length =
+        u32::try_from(buffer.len() - start - HEADER_BYTES + frame.len()).expect("a request is much smaller than 4 GiB");
+    let checksum = with_frame(checksum(salt, length, &buffer[start + HEADER_BYTES..]), frame);
     buffer[start..start + 4].copy_from_slice(&length.to_le_bytes());
     buffer[start + 4..start + HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
 }
@@ -156,6 +152,19 @@ pub(super) fn has_commit_from_behind(start: u64, bytes: &[u8], salt: u32) -> boo
         let may_be = window[..4] == (COMMIT_BYTES as u32).to_le_bytes() && window[HEADER_BYTES] == COMMIT;
         may_be && matches!(parse(window, salt), Some(LogRecord::Commit(commit)) if commit.start > start)
     })
+}
+
+/// Continues a checksum over a valid frame. A frame ends with its own CRC-32, so the CRC-32 of every frame is the same, and a
+/// long one need not be read.
+fn with_frame(checksum: u32, frame: &[u8]) -> u32 {
+    const RESIDUE: u32 = 0x2144_df1c;
+    const LONG_BYTES: usize = 16 << 10;
+    let mut hasher = crc32fast::Hasher::new_with_initial(checksum);
+    match frame.len() {
+        ..LONG_BYTES => hasher.update(frame),
+        length => hasher.combine(&crc32fast::Hasher::new_with_initial_len(RESIDUE, length as u64)),
+    }
+    hasher.finalize()
 }
 
 fn checksum(salt: u32, length: u32, body: &[u8]) -> u32 {

@@ -46,8 +46,8 @@ impl Subject {
     }
 
     /// Returns the next ops, without writing them.
-    fn append(&mut self, ops: &[(Origin, usize)]) -> Vec<Append> {
-        let mut appends = Vec::new();
+    fn append(&mut self, ops: &[(Origin, usize)]) -> Vec<StoredOp> {
+        let first = self.all.len();
         for (origin, bytes) in ops {
             let counter = self.counters.entry(*origin).or_default();
             *counter += 1;
@@ -67,9 +67,8 @@ impl Subject {
             let position = self.checkpoint.position;
             self.checkpoint.vector.raise(dot);
             self.all.push(StoredOp { position, dot, bytes: format::op::encode(&op).into(), sums: Vec::new() });
-            appends.push(Append { position, op: Arc::new(op), states: vec![] });
         }
-        appends
+        self.all[first..].to_vec()
     }
 
     /// Fills a segment with commits that have this clock reading. Returns the last position.

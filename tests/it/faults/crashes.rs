@@ -3,6 +3,7 @@
 //! After each start, the node must have every acknowledged write, without a peer to get it from. `CAUSEWAY_TEST_KILLS`
 //! sets the number of kills under load; `CAUSEWAY_TEST_SEED` repeats the random choices.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -74,6 +75,40 @@ async fn kills_lose_nothing_acknowledged() {
     // A start may end before its kill, but not every one of many.
     assert!(kills < MANY || in_recovery > 0, "no kill met a starting node");
     recorder.judge("crashes");
+}
+
+/// With a short log and many overwrites, the kills meet the linking, emptying and deleting of value files.
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_lose_no_large_value() {
+    const KEYS: u64 = 200;
+    let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
+    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]).with("CAUSEWAY_LOG_MAX_BYTES", "4194304");
+    let mut random = Random::new(Random::seed("large values"));
+    let value = |number: u64| format!("{number:08}").repeat(4 << 10);
+    // For each key, the last acknowledged write, and the last one that was sent.
+    let (mut writes, mut number) = (BTreeMap::<u64, [u64; 2]>::new(), 0);
+    let mut node = launch.start_ready().await;
+    for kill in 0..5 {
+        // A node looks after its files once a second.
+        let lifetime = Duration::from_secs(1) + below(&mut random, Duration::from_secs(4));
+        let load = async {
+            loop {
+                let key = random.below(KEYS).min(random.below(KEYS)).pow(2) / KEYS;
+                number += 1;
+                writes.entry(key).and_modify(|[_, sent]| *sent = number);
+                node.api.set(&key.to_string(), &value(number)).await;
+                writes.insert(key, [number; 2]);
+            }
+        };
+        let Err(_) = tokio::time::timeout(lifetime, load).await;
+        node.kill();
+        node = launch.start_ready().await;
+        for (key, numbers) in &mut writes {
+            let body = node.api.get(&format!("/read?key={key}")).await.body;
+            let found = numbers.iter().find(|number| value(**number) == body);
+            *numbers = [*found.unwrap_or_else(|| panic!("key {key} after kill {kill}: {body:.200}")); 2];
+        }
+    }
 }
 
 /// Proves that these tests can fail: a node loses acknowledged writes, and the history does not mention the loss.

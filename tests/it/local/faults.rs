@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use causeway::causality::VersionVector;
-use causeway::replica::{Append, Checkpoint, InstalledState, Key, KeyStates, OpRange, Removal, Siblings, Unreadable};
+use causeway::replica::{Checkpoint, InstalledState, Key, KeyStates, OpRange, Removal, Siblings, Unreadable};
 use causeway::storage::{
-    BatchLimit, Damage, DiskSpace, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
+    BatchLimit, CommitBatch, Damage, DiskSpace, KeyChunk, LogHold, LogId, LogRun, LogSize, MergeBase, PeerState,
+    Snapshot, StateBuilder, Storage, StorageError, StoredOp, StoredVersions,
 };
 
 pub(crate) struct Faulty {
@@ -58,12 +58,12 @@ impl KeyStates for Faulty {
 }
 
 impl Storage for Faulty {
-    fn commit(&self, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         while self.hold_commits.load(Ordering::SeqCst) {
             std::thread::sleep(Duration::from_millis(1));
         }
         self.check(&self.fail_commits)?;
-        self.inner.commit(appends, checkpoint)
+        self.inner.commit(batch, checkpoint)
     }
 
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {

@@ -128,6 +128,8 @@ impl Machine {
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
         let seed = Seed { boot, random: self.rng.u64(..) };
+        // The cache hides many reads of the store, so only some processes have it.
+        options.dot_cache_bytes = (seed.random % 2) << 18;
         let mut replica = Replica::new(options, seed, self.volume.recover());
         replica.set_time(Now { mono: MonoMs(0), ..self.now(now) });
         self.process = Some(Process {

@@ -64,6 +64,7 @@ impl Replica {
         (self.staged_totals, self.applied_totals) = (checkpoint.totals, checkpoint.totals);
         (self.ancestry, self.floor) = (Arc::new(ancestry), floor);
         self.installations += 1;
+        self.dot_cache.clear();
         self.retry_buffered_ops(states, effects);
         self.touch_all_links();
     }

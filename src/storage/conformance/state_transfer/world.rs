@@ -180,7 +180,6 @@ impl<S: Subject> World<S> {
         for key in KEYS {
             let siblings = own.states.get(key).cloned().unwrap_or_default();
             assert_eq!((&store.siblings(key).unwrap(), &snapshot.siblings(key).unwrap()), (&siblings, &siblings));
-            assert!(store.sibling_dots(key).unwrap().dots.into_iter().eq(siblings.dots()));
         }
         let conflicts: Vec<_> = held.into_iter().filter(|(_, siblings)| siblings.len() > 1).collect();
         assert_eq!(snapshot.conflicts("", None, 99).unwrap(), conflicts);

@@ -24,14 +24,14 @@ fn a_directory_keeps_format_4_until_its_first_extended_op() {
         let mut log = Log { checkpoint: recovered.checkpoint, ancestry: recovered.ancestry, ..Log::default() };
         let own: Origin = origin(5, 5);
         let append = log.append_with(&store, own.dot(1), vec![], &[("conflict", Some("new"))], |_| false);
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
         expected.push("new".to_owned());
         assert_eq!(conflict(&store), expected);
         assert_eq!((stored_format(&directory), store.versions()), (4, StoredVersions::default()));
 
         let mut append = log.append(&store, own.dot(2), &[("counter", Some("1"))]);
         Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Counter(1));
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
         let peers = BTreeMap::from([("http://peer".to_owned(), 3)]);
         store.store_peer_versions(peers.clone()).unwrap();
         drop(store);
@@ -60,7 +60,7 @@ fn a_record_of_format_4_is_replaced_by_the_next_write() {
     assert_eq!(conflict(&store), large);
     assert_eq!(stored_format(&directory), 4);
     let append = log.append_with(&store, own.dot(3), vec![], &[("conflict", Some("new"))], |_| false);
-    store.commit(&[append], &log.checkpoint).unwrap();
+    store.commit(&[append].into(), &log.checkpoint).unwrap();
     assert_eq!(conflict(&store), [&large[0], &large[1], "new"]);
     assert_eq!(stored_format(&directory), 5);
 }

@@ -13,6 +13,7 @@ mod repair;
 mod restarts;
 mod state_transfer;
 mod trimming;
+mod value_files;
 mod write_buffer;
 
 use std::fs;
@@ -268,7 +269,6 @@ fn much_more_than_fits_in_memory_is_kept() {
     let small = DiskOptions {
         cache_bytes: 1 << 20,
         hot_bytes: 1 << 20,
-        dot_cache_bytes: 1 << 20,
         write_buffer_bytes: 1 << 20,
         tail_bytes: 1 << 20,
         segment_bytes: 8 << 20,

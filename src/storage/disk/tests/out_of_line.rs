@@ -20,10 +20,26 @@ fn adding_a_sibling_does_not_rewrite_the_others() {
     for counter in 1..=64 {
         let dot = origin(0, 7).dot(counter);
         let append = log.append_with(&store, dot, vec![], &[("k", Some(&value))], |_| false);
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
     }
     let (buffered, sum) = (keys(&store).engine().buffer().memory_bytes(), 64 * value.len() as u64);
     assert!((sum..sum + sum / 4).contains(&buffered), "{buffered} bytes for {sum}");
+}
+
+/// The second op is staged while the first is committed, so it knows the remaining sibling without its value.
+#[test]
+fn a_staged_sibling_keeps_a_value_that_has_moved_into_the_record() {
+    let directory = OnDisk::new();
+    let (store, _) = directory.open();
+    let (mut log, own, long) = (Log::default(), origin(0, 7), "v".repeat(600));
+    for (counter, value) in (1..).zip([Some(&*long), Some("deleted"), None, Some("new")]) {
+        if value.is_none() {
+            log.states.clear();
+        }
+        let append = log.append_with(&store, own.dot(counter), vec![], &[("k", value)], |held| held == own.dot(2));
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
+    }
+    assert_eq!(values(&store.snapshot().unwrap().siblings("k").unwrap()), [&*long, "new"]);
 }
 
 #[test]
@@ -35,7 +51,7 @@ fn out_of_line_values_are_removed_when_they_are_replaced() {
     let mut write = |store: &DiskStorage, dot: Dot, value: Option<&str>, replaces: &[Dot]| {
         let entries = [("k", value), (&*longest, value)];
         let append = log.append_with(store, dot, vec![], &entries, |held| replaces.contains(&held));
-        store.commit(&[append], &log.checkpoint).unwrap();
+        store.commit(&[append].into(), &log.checkpoint).unwrap();
     };
     let dot = |counter| origin(0, 7).dot(counter);
     let records = |dots: &[u64]| dots.iter().map(|counter| record::value(dot(*counter), "k")).collect::<Vec<_>>();

@@ -9,14 +9,8 @@ const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 const PEER: Origin = Origin { node: NodeId(1), incarnation: Incarnation(3) };
 
 /// Written data does not stay in memory, and each commit has its own log file.
-const IN_CHUNKS: DiskOptions = DiskOptions {
-    cache_bytes: 0,
-    hot_bytes: 0,
-    dot_cache_bytes: 0,
-    write_buffer_bytes: 1,
-    tail_bytes: 0,
-    segment_bytes: 1,
-};
+const IN_CHUNKS: DiskOptions =
+    DiskOptions { cache_bytes: 0, hot_bytes: 0, write_buffer_bytes: 1, tail_bytes: 0, segment_bytes: 1 };
 
 fn open_in_chunks(directory: &OnDisk, options: DiskOptions) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), options).unwrap()
@@ -35,7 +29,7 @@ fn store(directory: &OnDisk, options: DiskOptions, keys_written: &[&str]) -> (Di
 }
 
 /// Flips a bit in every file that contains the text.
-fn flip_in_files(directory: &Path, text: &str) {
+pub(super) fn flip_in_files(directory: &Path, text: &str) {
     let mut flipped = 0;
     for (file, mut bytes) in contents(directory) {
         let Some(at) = bytes.windows(text.len()).position(|window| window == text.as_bytes()) else { continue };

@@ -18,7 +18,7 @@ fn restarted(store: &DiskStorage, log: &mut Log, lives: u64) {
                 log.append_child(store, origin(node, life(number)).dot(1), parents, &[(&key, Some("v"))])
             })
             .collect();
-        store.commit(&appends, &log.checkpoint).unwrap();
+        store.commit(&appends.clone().into(), &log.checkpoint).unwrap();
     }
 }
 

@@ -20,11 +20,12 @@ const WRITES: usize = 5;
 const AT_ONCE: usize = 4;
 
 /// The system calls that a node uses for its data, and the errors that they return.
-const CALLS: [(&str, &[Error]); 11] = [
+const CALLS: [(&str, &[Error]); 12] = [
     ("fdatasync", &[EIO, ENOSPC]),
     ("fsync", &[EIO]),
     ("write", &[EIO, ENOSPC]),
     ("pwrite64", &[EIO, ENOSPC]),
+    ("pwritev", &[EIO, ENOSPC]),
     ("ftruncate", &[EIO]),
     ("openat", &[EIO, ENOSPC]),
     ("read", &[EIO]),
@@ -78,7 +79,7 @@ async fn fail_all() {
         }
     }
     eprintln!("disk faults: {runs} runs with a call that failed; no such calls: {without:?}");
-    for call in ["fdatasync", "pwrite64", "openat", "read"] {
+    for call in ["fdatasync", "pwrite64", "pwritev", "openat", "read"] {
         assert!(!without.contains(&call.to_owned()), "no {call} failed");
     }
 }

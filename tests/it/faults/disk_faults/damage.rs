@@ -77,8 +77,8 @@ fn flip(directory: &Path, number: usize) {
     places.iter().for_each(|(path, at)| flip_at(path, *at as u64));
 }
 
-/// Flips bits in a node's tables until the node finds the damage. It writes and merges tables at the same time.
-async fn flip_in_tables(node: &Process, directory: &Path, number: usize) {
+/// Flips bits in the files of a node's keys until the node finds the damage. It writes and merges tables at the same time.
+async fn flip_in_keys(node: &Process, directory: &Path, number: usize) {
     let met = async || {
         flip(directory, number);
         // Readers see new tables only after the next commit.
@@ -145,7 +145,7 @@ async fn a_damaged_key_is_told_and_had_again_from_a_peer_without_a_restart() {
     cluster.until_equal(WRITES as u64).await;
     cluster.until_acknowledged().await;
     let keys = store(&cluster.launches[0], 0).join("keys");
-    flip_in_tables(&cluster.nodes[0], &keys, 2).await;
+    flip_in_keys(&cluster.nodes[0], &keys, 2).await;
     // Meanwhile, the node accepts writes from clients and peers.
     write(cluster.api(0), WRITES..WRITES + 2).await;
     write(cluster.api(1), WRITES + 2..WRITES + 4).await;
@@ -159,6 +159,51 @@ async fn a_damaged_key_is_told_and_had_again_from_a_peer_without_a_restart() {
     assert_eq!(cluster.api(0).status().await["read_only"], false);
 }
 
+/// The log and the key share their copy of a large value, so one bit damages both.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_value_in_the_newest_file_of_the_log_is_repaired() {
+    let mut cluster = cluster().await;
+    cluster.nodes.remove(0).kill();
+    // With a longer log, the file stays the newest; and the node does not keep so many ops in memory.
+    cluster
+        .nodes
+        .insert(0, cluster.launches[0].clone().with("CAUSEWAY_LOG_MAX_BYTES", "1073741824").start_ready().await);
+    write(cluster.api(0), 0..40).await;
+    cluster.until_acknowledged().await;
+    flip(&store(&cluster.launches[0], 0).join("log"), 2);
+    assert!(!read(cluster.api(0), 2).await);
+    let repaired = async || {
+        cluster.api(0).set(&key(40), "clients go on writing").await;
+        read(cluster.api(0), 2).await.then_some(())
+    };
+    until(repaired, async || cluster.nodes[0].log()).await;
+    write(cluster.api(0), 40..41).await;
+    check_equal(&cluster, 41).await;
+    assert!(cluster.nodes[0].log().contains("ops in the log are DAMAGED"));
+}
+
+/// No peer ever had the value, so nothing can repair it. The remedy in docs/operations.md must get the other keys out.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_value_stops_replication_only_until_it_is_written_again() {
+    let (directory, ports) = (TempDir::new().unwrap(), free_ports::<2>());
+    let members = [(0, ports[0]), (1, ports[1])];
+    let launch =
+        |id: u32, count| settings(Launch::by_environment(directory.path(), id, ports[id as usize], &members[..count]));
+    let (alone, data) = (launch(0, 1).start_ready().await, store(&launch(0, 1), 0));
+    write(&alone.api, 0..WRITES).await;
+    until(async || places(&data.join("log"), "<value of 002>").is_empty().then_some(()), async || alone.log()).await;
+    alone.kill();
+    flip(&data, 2);
+
+    let (node, peer) = (launch(0, 2).start_ready().await, launch(1, 2).start_ready().await);
+    until(async || node.log().contains("key 'key002' is damaged").then_some(()), async || node.log()).await;
+    write(&node.api, 2..3).await;
+    node.kill();
+    let node = launch(0, 2).start_ready().await;
+    until(async || (peer.api.status().await["keys"] == WRITES).then_some(()), async || node.log()).await;
+    assert!(read(&peer.api, 2).await);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_peers_tells_of_damage_and_goes_on() {
     let directory = TempDir::new().unwrap();
@@ -166,7 +211,7 @@ async fn a_node_without_peers_tells_of_damage_and_goes_on() {
     let launch = settings(Launch::by_environment(directory.path(), 0, port, &[(0, port)]));
     let node = launch.start_ready().await;
     write(&node.api, 0..WRITES).await;
-    flip_in_tables(&node, &store(&launch, 0).join("keys"), 2).await;
+    flip_in_keys(&node, &store(&launch, 0).join("keys"), 2).await;
     let told = async || (node.api.status().await["damage"]["keys"] == true).then_some(());
     until(told, async || node.api.status().await.to_string()).await;
     let told = async || {
@@ -240,7 +285,7 @@ async fn a_start_on_damage_says_what_to_do_and_that_helps() {
             Some("keys"),
             Box::new(|| {
                 let tables =
-                    files(&store(&launch, 2)).into_iter().filter(|path| !path.to_str().unwrap().contains("/log/"));
+                    files(&store(&launch, 2)).into_iter().filter(|path| path.to_str().unwrap().contains("/tables/"));
                 let table = tables.max_by_key(whole).unwrap();
                 let end = whole(&table);
                 (table, end - 20)

@@ -83,7 +83,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     let count = values.len() as u64;
     let totals = Totals { keys: count, conflicts: 0, siblings: count };
     let checkpoint = Checkpoint { vector: [dot].into_iter().collect(), position: 1, hlc, totals };
-    storage.commit(&[append], &checkpoint).unwrap();
+    storage.commit(&[append].into(), &checkpoint).unwrap();
 }
 
 /// A node without peers, on a data directory with these values.

@@ -113,6 +113,7 @@ pub(crate) const BUGS: &[Bug] = &[
     ),
     // Staging and the disk.
     one("earlier-write-of-the-commit-unknown", &[at(STAGING, "«self.0.get(key)».map", "None::<&(u64, Siblings)>")]),
+    one("cached-dots-outlive-a-state-transfer", &[at(STATE_TRANSFER, "«self.dot_cache.clear()»;", "()")]),
     one("overlay-dropped-too-early", &[at(STAGING, "|_, (last, _)| «*last > through»", "false")]),
     one(
         "acknowledged-before-it-is-durable",
@@ -170,10 +171,10 @@ pub(crate) const BUGS: &[Bug] = &[
             "dots.iter().any(|dot| entry.replaces.contains(dot))",
         )],
     ),
-    one("latest-is-the-first", &[at(SIBLINGS, "«self.0.last()»", "self.0.first()")]),
+    one("latest-is-the-first", &[at(SIBLINGS, "«self.as_slice().last()»", "self.as_slice().first()")]),
     one(
         "newest-is-the-latest",
-        &[at(SIBLINGS, "«self.0.iter().max_by_key(|sibling| (sibling.hlc, sibling.dot))»", "self.0.last()")],
+        &[at(SIBLINGS, "«self.iter().max_by_key(|sibling| (sibling.hlc, sibling.dot))»", "self.as_slice().last()")],
     ),
     // Causal contexts.
     one(

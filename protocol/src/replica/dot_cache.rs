@@ -1,31 +1,31 @@
-//! The dot cache: for written keys with one short value that never expires, the op that wrote it. A write that replaces the
-//! value need not know more.
+//! The dot cache: for written keys with one short value that never expires, the op that wrote it. A write that replaces
+//! the value need not know more, and so does not read the store.
 //!
-//! Only commits change the cache, and only the replica reads it, which always wants the newest state. So entries need no
-//! versions. A shard that is full starts again empty.
-//!
-//! Keys are identified by 96 bits of hashes with random seeds. A lookup in a full shard meets another key's entry with a
-//! probability below 10⁻²⁵.
+//! The cache is as of the last staged op. A shard that is full starts again empty. Keys are identified by 96 bits of a
+//! hash with a random seed: a lookup in a full shard meets another key's entry with a probability below 10⁻²⁵.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::hint::black_box;
 
 use hashbrown::HashTable;
+use siphasher::sip128::SipHasher13;
 
+use super::siblings::{KeySummary, SiblingDots, Siblings};
+use super::{Key, Seed};
 use crate::causality::{Dot, Incarnation, NodeId, Origin};
-use crate::replica::{KeySummary, SiblingDots, Siblings};
 
 /// The memory of a shard at its full size. Each slot has a control byte.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary of all cached keys.
 const PLAIN: KeySummary = KeySummary { values: 1, removal: None, has_large_value: false };
 
-pub(super) struct OnlyDotCache {
-    shards: Vec<Mutex<HashTable<CachedDot>>>,
-    seeds: [RandomState; 2],
+#[derive(Debug)]
+pub(super) struct DotCache {
+    shards: Vec<HashTable<CachedDot>>,
+    hasher: SipHasher13,
 }
 
 /// The dot is split up to avoid padding.
+#[derive(Debug)]
 struct CachedDot {
     key: KeyHash,
     node: NodeId,
@@ -33,7 +33,7 @@ struct CachedDot {
     counter: u64,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct KeyHash([u32; 3]);
 
 impl KeyHash {
@@ -42,21 +42,28 @@ impl KeyHash {
     }
 }
 
-impl OnlyDotCache {
-    pub(super) fn new(bytes: u64) -> Self {
-        let shards = (0..bytes / SHARD_BYTES as u64).map(|_| Mutex::default()).collect();
-        Self { shards, seeds: Default::default() }
+impl DotCache {
+    pub(super) fn new(bytes: u64, seed: Seed) -> Self {
+        let shards = (0..bytes / SHARD_BYTES as u64).map(|_| HashTable::new()).collect();
+        Self { shards, hasher: SipHasher13::new_with_keys(seed.boot, seed.random) }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<SiblingDots> {
-        let (shard, key) = self.shard(key)?;
-        let CachedDot { node, incarnation, counter, .. } = *shard.find(key.for_table(), |entry| entry.key == key)?;
+        let CachedDot { node, incarnation, counter, .. } = *self.find(self.locate(key)?)?;
         Some(SiblingDots { dots: vec![Origin::new(node, incarnation).dot(counter)], summary: PLAIN })
     }
 
-    /// Notes the siblings that a commit gives a key.
-    pub(super) fn replace(&self, key: &str, siblings: &Siblings) {
-        let Some((mut shard, key)) = self.shard(key) else { return };
+    /// Brings entries into the processor's cache. In a short loop, it waits for the memory of many at once.
+    pub(super) fn prefetch<'k>(&self, keys: impl ExactSizeIterator<Item = &'k Key>) {
+        if keys.len() > 1 {
+            let places: Vec<_> = keys.filter_map(|key| self.locate(key)).collect();
+            black_box(places.into_iter().filter_map(|place| self.find(place)).count());
+        }
+    }
+
+    pub(super) fn replace(&mut self, key: &str, siblings: &Siblings) {
+        let Some((shard, key)) = self.locate(key) else { return };
+        let shard = &mut self.shards[shard];
         let only = siblings.latest().filter(|_| siblings.len() == 1 && siblings.summary() == PLAIN);
         let new = only.map(|only| {
             let Dot { origin: Origin { node, incarnation }, counter } = only.dot;
@@ -75,13 +82,19 @@ impl OnlyDotCache {
         }
     }
 
-    /// Returns `None` if the cache has no memory.
-    fn shard(&self, key: &str) -> Option<(MutexGuard<'_, HashTable<CachedDot>>, KeyHash)> {
-        let [high, low] = self.seeds.each_ref().map(|seed| seed.hash_one(key));
-        let shard = &self.shards[(low as u32).checked_rem(self.shards.len() as u32)? as usize];
-        let hash = KeyHash([high >> 32, high, low >> 32].map(|bits| bits as u32));
-        // No commit follows one that panicked.
-        Some((shard.lock().unwrap_or_else(PoisonError::into_inner), hash))
+    pub(super) fn clear(&mut self) {
+        self.shards.fill_with(HashTable::new);
+    }
+
+    fn find(&self, (shard, key): (usize, KeyHash)) -> Option<&CachedDot> {
+        self.shards[shard].find(key.for_table(), |entry| entry.key == key)
+    }
+
+    /// Returns a key's shard and hash; `None` if the cache has no memory.
+    fn locate(&self, key: &str) -> Option<(usize, KeyHash)> {
+        let (high, low) = self.hasher.hash(key.as_bytes()).as_u64();
+        let shard = (low as u32).checked_rem(self.shards.len() as u32)? as usize;
+        Some((shard, KeyHash([high >> 32, high, low >> 32].map(|bits| bits as u32))))
     }
 }
 
@@ -98,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_key_is_cached_while_it_has_one_value() {
-        let cache = OnlyDotCache::new(1 << 20);
+        let mut cache = DotCache::new(1 << 20, Seed { boot: 1, random: 2 });
         for state in [&[1][..], &[2], &[2, 3], &[4], &[]].map(siblings) {
             cache.replace("k", &state);
             assert_eq!(cache.get("k"), (state.len() == 1).then(|| (&state).into()));
@@ -108,13 +121,13 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let cache = OnlyDotCache::new(1 << 20);
+        let mut cache = DotCache::new(1 << 20, Seed { boot: 1, random: 2 });
         for key in 0..100_000 {
             cache.replace(&key.to_string(), &siblings(&[1]));
             cache.replace(&(key / 3).to_string(), &siblings(&[]));
         }
         assert!(cache.get("99999").is_some());
-        let bytes: usize = cache.shards.iter().map(|shard| shard.lock().expect("it is free").allocation_size()).sum();
+        let bytes: usize = cache.shards.iter().map(HashTable::allocation_size).sum();
         assert!(bytes <= 1 << 20, "{bytes}");
     }
 }

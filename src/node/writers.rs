@@ -1,0 +1,63 @@
+//! The two writer threads. They take turns at running the [owner](super::owner). A writer that gets a change of the store
+//! from the owner makes that change itself, and leaves the owner to the other writer meanwhile. So a write does not move
+//! to another thread between its staging and its answer, and the replica never waits for a sync.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+use tokio::sync::oneshot;
+
+use super::committer::Committer;
+use super::inbox::{Inbox, InboxClosed};
+use super::owner::Owner;
+
+pub(super) struct Writers {
+    pub(super) owner: Mutex<Owner>,
+    pub(super) committer: Committer,
+    pub(super) inbox: Arc<Inbox>,
+}
+
+/// Ends the other writer with this one, even after a panic.
+struct ClosingGuard<'a>(&'a Inbox);
+
+impl Drop for ClosingGuard<'_> {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+impl Writers {
+    /// Starts both threads. The returned one ends last, and then drops `ended`.
+    pub(super) fn spawn(self, ended: oneshot::Sender<()>) -> io::Result<JoinHandle<()>> {
+        let (first, named) = (Arc::new(self), |name: &str| thread::Builder::new().name(name.to_owned()));
+        let second = first.clone();
+        let second = named("write-1").spawn(move || second.run())?;
+        named("write-0").spawn(move || {
+            first.run();
+            if second.join().is_err() {
+                tracing::error!("a writer thread had panicked");
+            }
+            // The store must be closed before the end is reported. After a panic, the sender is dropped as well.
+            drop((first, ended));
+        })
+    }
+
+    fn run(&self) {
+        let _closing = ClosingGuard(&self.inbox);
+        while self.take_turn().is_ok() {}
+    }
+
+    fn take_turn(&self) -> Result<(), InboxClosed> {
+        let mut owner = self.owner.lock().map_err(|_| InboxClosed)?;
+        // Commands are taken under the lock, which keeps them in order.
+        let work = owner.step(self.inbox.take());
+        let (has_stopped, timeout) = (owner.has_stopped(), owner.timeout());
+        drop(owner);
+        match work {
+            Some(work) => self.inbox.send_outcome(self.committer.carry_out(work)),
+            None if has_stopped => Err(InboxClosed),
+            None => self.inbox.wait(timeout),
+        }
+    }
+}
