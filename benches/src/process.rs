@@ -165,9 +165,9 @@ pub fn own_cpu_seconds() -> Result<f64> {
 fn cpu_seconds_of(process: &str) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
     // The process name stands in parentheses and can contain anything. `utime` and `stime` are the 12th and 13th field
-    // after it.
+    // after it. The next two are those of the children that have ended, such as `redis-benchmark`.
     let (_, fields) = stat.rsplit_once(')').context("/proc/PID/stat has another shape")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
+    let ticks = fields.split_whitespace().skip(11).take(4).map(str::parse::<u64>);
     Ok(ticks.sum::<Result<u64, _>>()? as f64 / TICKS_PER_SECOND)
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::bench::Bench;
 use crate::comparison::settle;
-use crate::process::free_ports;
+use crate::process::{free_ports, own_cpu_seconds};
 use crate::report::Row;
 use crate::systems::causeway::Launch;
 use crate::systems::{Shape, System, installed, redis};
@@ -20,6 +20,7 @@ const REQUESTS_PER_SECOND: f64 = 50_000.0;
 struct RespLoad {
     command: &'static str,
     keys: u64,
+    clients: u64,
     pipeline: u64,
     requests: u64,
 }
@@ -36,11 +37,11 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for keys in [1, bench.size(100_000, 100)] {
         for command in ["SET", "GET"] {
             // Reaches all but 0.1 % of the keys.
-            let warm_up = RespLoad { command, keys, pipeline: 16, requests: 7 * keys };
+            let warm_up = RespLoad { command, keys, clients: 64, pipeline: 16, requests: 7 * keys };
             systems.iter().try_for_each(|system| measure(system, warm_up, &mut Row::default()))?;
-            for (pipeline, speed_up) in [(1, 1.0), (16, 8.0)] {
+            for (clients, pipeline, speed_up) in [(64, 1, 1.0), (256, 1, 1.0), (64, 16, 8.0)] {
                 let requests = (REQUESTS_PER_SECOND * speed_up * bench.options.seconds) as u64;
-                compare(bench, &systems, RespLoad { command, keys, pipeline, requests })?;
+                compare(bench, &systems, RespLoad { command, keys, clients, pipeline, requests })?;
             }
         }
     }
@@ -48,7 +49,8 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
 }
 
 fn compare(bench: &mut Bench, systems: &[System], load: RespLoad) -> Result<()> {
-    let case = format!("{} of {} keys in pipelines of {}", load.command, load.keys, load.pipeline);
+    let RespLoad { command, keys, clients, pipeline, .. } = load;
+    let case = format!("{command} of {keys} keys by {clients} clients in pipelines of {pipeline}");
     if !bench.wants(&case) {
         return Ok(());
     }
@@ -63,9 +65,10 @@ fn compare(bench: &mut Bench, systems: &[System], load: RespLoad) -> Result<()> 
     Ok(())
 }
 
-fn measure(system: &System, RespLoad { command, keys, pipeline, requests }: RespLoad, row: &mut Row) -> Result<()> {
-    let line = format!("-p {} -c 64 -d 64 -t {command} -r {keys} -P {pipeline} -n {requests} --csv", system.ports[0]);
-    let before = Usage::of(&system.ids())?;
+fn measure(system: &System, load: RespLoad, row: &mut Row) -> Result<()> {
+    let (RespLoad { command, keys, clients, pipeline, requests }, port) = (load, system.ports[0]);
+    let line = format!("-p {port} -c {clients} -d 64 -t {command} -r {keys} -P {pipeline} -n {requests} --csv");
+    let (before, own) = (Usage::of(&system.ids())?, own_cpu_seconds()?);
     let output = Command::new(GENERATOR).args(line.split(' ')).output()?;
     // The generator ends at the first error reply.
     ensure!(output.status.success(), "{GENERATOR} {line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -76,5 +79,6 @@ fn measure(system: &System, RespLoad { command, keys, pipeline, requests }: Resp
         row.add(metric, value.parse()?);
     }
     Usage::of(&system.ids())?.report(&before, requests, row);
+    row.add("load's CPU µs/op", (own_cpu_seconds()? - own) * 1e6 / requests as f64);
     Ok(())
 }
