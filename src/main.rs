@@ -218,7 +218,7 @@ async fn run_until_signal(
 fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
     info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
     let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
-    let dot_cache_bytes = config.cache_bytes / 4;
+    let dot_cache_bytes = config.cache_bytes / 3;
     let options = DiskOptions::with_caches(config.cache_bytes - dot_cache_bytes).with_log_limit(config.max_log_bytes);
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, options)?;
     let peers = config.peers.iter().map(|peer| peer.id).collect();

@@ -113,7 +113,7 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "cache_bytes",
         Some("201326592"),
-        "Memory for caches: 1/4 for frequently read keys, 1/4 for the versions of keys, 1/2 for blocks of the storage engine",
+        "Memory for caches: 2/9 for frequently read keys, 3/9 for the versions of keys, 4/9 for blocks of the storage engine",
     ),
     // Tuning: few deployments need the rest.
     setting("max_entries", Some("10000"), "Maximum number of entries in a write"),

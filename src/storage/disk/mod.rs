@@ -104,7 +104,7 @@ impl DiskOptions {
 
 impl Default for DiskOptions {
     fn default() -> Self {
-        Self::with_caches(144 << 20)
+        Self::with_caches(128 << 20)
     }
 }
 
