@@ -48,8 +48,11 @@ impl DamageTracker {
 
     /// Returns the outcome of a read, and notes it if it is damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
-        if matches!(outcome, Err(StorageError::Damaged { .. })) {
-            self.is_damaged.store(true, Ordering::SeqCst);
+        if let Err(error @ StorageError::Damaged { .. }) = &outcome {
+            // If no peer can repair the record, the operator must know which one it is.
+            if !self.is_damaged.swap(true, Ordering::SeqCst) {
+                tracing::error!(error = error.to_string(), "found a damaged record");
+            }
             self.found.count();
         }
         outcome
