@@ -1,6 +1,6 @@
 //! The two writer threads. They take turns at running the [owner](super::owner). A writer that gets a change of the store
-//! from the owner makes that change itself, and leaves the owner to the other writer meanwhile. So a write does not move
-//! to another thread between its staging and its answer, and the replica never waits for a sync.
+//! from the owner makes that change itself, and leaves the owner to the other writer meanwhile. So a short write stays
+//! on one thread from its staging to its answer, and the replica never waits for a sync.
 
 use std::io;
 use std::sync::{Arc, Mutex};
