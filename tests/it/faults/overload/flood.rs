@@ -1,9 +1,11 @@
 //! Floods of requests to a real process: its memory stays bounded, and others are served.
 
+use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -99,24 +101,36 @@ async fn bodies_that_do_not_end_cost_bounded_memory() {
     assert!(memory < LIMIT + BESIDES, "{} MiB", memory / MIB);
 }
 
+/// A body whose last byte waits for the signal. So bodies pile up however fast the node is.
+fn held_back(mut body: String, mut signal: watch::Receiver<bool>) -> reqwest::Body {
+    let last = body.split_off(body.len() - 1);
+    let last = stream::once(async move { signal.wait_for(|is_given| *is_given).await.map(|_| last) });
+    reqwest::Body::wrap_stream(stream::iter([Ok(body)]).chain(last))
+}
+
 /// Many more writes at once than may wait: each is done or refused for a retry, and none that was done is lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_large_writes_costs_bounded_memory_and_loses_nothing() {
     let directory = TempDir::new().unwrap();
     let (process, _) = start(&directory).await;
-    let mut writing = JoinSet::new();
+    let (mut writing, is_full) = (JoinSet::new(), watch::Sender::new(false));
     for client in 0..100 {
-        let api = process.api.clone();
+        let (api, is_full) = (process.api.clone(), is_full.clone());
         writing.spawn(async move {
             let mut done = Vec::new();
             for round in 0..3 {
                 let key = format!("{client}-{round}");
-                let answer = api.patch("", &json!({ &key: "v".repeat(MIB / 2) })).timeout(PATIENCE).send().await;
+                let body = format!(r#"{{"values":{{"{key}":"{}"}}}}"#, "v".repeat(MIB / 2));
+                let request = api.patch("", &json!({})).header("content-length", body.len()).timeout(PATIENCE);
+                let answer = request.body(held_back(body, is_full.subscribe())).send().await;
+                is_full.send_replace(true);
                 // If the node refuses the write early, the client may find the connection closed.
                 let Ok(answer) = answer else { continue };
                 match answer.status().as_u16() {
                     200 => done.push(key),
                     503 => assert_eq!(answer.headers()["retry-after"], "1"),
+                    // On a slow machine, the node may give up a body that is held back.
+                    408 => {}
                     other => panic!("{other}"),
                 }
             }
