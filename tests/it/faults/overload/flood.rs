@@ -129,8 +129,6 @@ async fn a_flood_of_large_writes_costs_bounded_memory_and_loses_nothing() {
                 match answer.status().as_u16() {
                     200 => done.push(key),
                     503 => assert_eq!(answer.headers()["retry-after"], "1"),
-                    // On a slow machine, the node may give up a body that is held back.
-                    408 => {}
                     other => panic!("{other}"),
                 }
             }
