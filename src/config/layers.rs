@@ -17,8 +17,8 @@ const PREFIX: &str = "CAUSEWAY_";
 /// The variable that names the configuration file.
 const FILE_VARIABLE: &str = "CAUSEWAY_CONFIG";
 
-/// Commands, `deploy/` and tests use these variables. A node ignores them, so that it can start
-/// from a shell that exports them.
+/// Commands and `deploy/` use these variables. A node ignores them, and those of the tests (`CAUSEWAY_TEST_…`), so that it can
+/// start from a shell that exports them.
 const IGNORED_VARIABLES: &[&str] = &[
     "CAUSEWAY_EDGE_NETWORK",
     "CAUSEWAY_IMAGE",
@@ -33,9 +33,6 @@ const IGNORED_VARIABLES: &[&str] = &[
     "CAUSEWAY_PROMETHEUS_IMAGE",
     "CAUSEWAY_REPLICATION_NETWORK",
     "CAUSEWAY_SECRET_NAME",
-    "CAUSEWAY_TEST_BINARY",
-    "CAUSEWAY_TEST_COMPOSE",
-    "CAUSEWAY_TEST_SWARM",
     "CAUSEWAY_TOKEN",
     "CAUSEWAY_TOKEN_FILE",
 ];
@@ -338,6 +335,7 @@ fn environment(
             name.starts_with(PREFIX)
                 && *name != FILE_VARIABLE
                 && !IGNORED_VARIABLES.contains(name)
+                && !name.starts_with("CAUSEWAY_TEST_")
                 && !services.iter().any(|service| is_service_link(name, service))
         };
         let Some(name) = name.to_str().filter(is_ours) else { continue };

@@ -92,11 +92,6 @@ struct Shell {
 impl Shell {
     fn start(command: &mut Command) -> Self {
         command.current_dir(env!("CARGO_MANIFEST_DIR"));
-        // A reader's shell does not have the tests' settings, and nodes refuse unknown settings.
-        let settings = std::env::vars_os().map(|(name, _)| name);
-        for name in settings.filter(|name| name.to_string_lossy().starts_with("CAUSEWAY_TEST_")) {
-            command.env_remove(name);
-        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (stdin, stdout) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
         Self { child, stdin, stdout }
