@@ -155,7 +155,6 @@ fn every_problem_is_listed_at_once() {
         ("CAUSEWAY_PEER_SUBNET", "172.31.0.0/33"),
         ("CAUSEWAY_LISTNE", "127.0.0.1:8000"),
         ("CAUSEWAY_COLOUR_OF_THE_BRIDGE", "red"),
-        ("CAUSEWAY_TEST_REVISION", "ignored"),
     ]);
     let problems = problems(&input);
     let starts = [
