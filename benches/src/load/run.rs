@@ -29,7 +29,7 @@ pub enum Pace {
 /// When a load ends.
 #[derive(Clone, Copy, Debug)]
 pub enum Amount {
-    /// No request begins after this time.
+    /// After this time, only a connection's first request begins. On a busy machine, that can be late.
     Time(Duration),
     /// After this many requests.
     Requests(u64),
@@ -136,9 +136,12 @@ struct Worker {
 impl Worker {
     async fn closed(mut self, end: Option<Instant>, left: Rc<Cell<u64>>) -> Result<()> {
         let mut now = Instant::now();
-        while end.is_none_or(|end| now < end) && left.get() > 0 {
+        while left.get() > 0 {
             left.set(left.get() - 1);
             now = self.one(now).await?;
+            if end.is_some_and(|end| now >= end) {
+                break;
+            }
         }
         Ok(())
     }
