@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::state_transfer::{HeadDto, KeyDto, StateHead, read_head, read_keys, write_head, write_keys};
 use super::{FormatError, dto, siblings};
 use crate::causality::{NodeId, WallMs};
-use crate::types::{Key, Siblings};
+use crate::types::{Address, Siblings};
 
 /// The media type of backups.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
@@ -31,8 +31,8 @@ const NO_HEAD: &str = "it does not begin with its head";
 pub enum BackupPart {
     /// The first part.
     Head(Box<BackupHead>),
-    /// Keys in byte order, each with its siblings; at least one.
-    Keys(Vec<(Key, Siblings)>),
+    /// Records in order: each key, then its elements. At least one.
+    Keys(Vec<(Address, Siblings)>),
     /// The last part.
     End(BackupEnd),
 }
@@ -51,7 +51,7 @@ pub struct BackupHead {
 /// Shows that a backup is complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupEnd {
-    /// The number of keys.
+    /// The number of keys, without their elements.
     pub keys: u64,
     /// XXH3-128 of all bytes before the end.
     pub hash: u128,
@@ -113,7 +113,7 @@ pub fn encode_part(part: &BackupPart) -> Vec<u8> {
     match part {
         BackupPart::Head(head) => encode_head(head),
         BackupPart::Keys(keys) => {
-            let stored = keys.iter().map(|(key, found)| (key.to_string(), siblings::encode(found)));
+            let stored = keys.iter().map(|(key, found)| (key.clone(), siblings::encode(found)));
             encode_keys(&stored.collect::<Vec<_>>())
         }
         BackupPart::End(end) => encode_end(end),
@@ -126,7 +126,7 @@ fn encode_head(head: &BackupHead) -> Vec<u8> {
     dto::seal(VERSION, &PartDto::Head(dto))
 }
 
-fn encode_keys(keys: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
+fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
     dto::seal(VERSION, &PartDto::Keys(write_keys(keys)))
 }
 
@@ -152,14 +152,14 @@ impl BackupWriter {
     }
 
     /// Encodes the next keys, at least one, each with its siblings as stored (see [`siblings::encode`]).
-    pub fn keys(&mut self, keys: &[(String, impl AsRef<[u8]>)]) -> Result<Vec<u8>, FormatError> {
+    pub fn keys(&mut self, keys: &[(Address, impl AsRef<[u8]>)]) -> Result<Vec<u8>, FormatError> {
         let part = encode_keys(keys);
         if part.len() > MAX_PART_BYTES {
             return Err(too_long(part.len()));
         }
         let bytes = behind_length(part);
         self.hash.update(&bytes);
-        self.keys += keys.len() as u64;
+        self.keys += count_keys(keys);
         Ok(bytes)
     }
 
@@ -167,6 +167,11 @@ impl BackupWriter {
     pub fn end(self) -> Vec<u8> {
         behind_length(encode_end(&BackupEnd { keys: self.keys, hash: self.hash.digest128() }))
     }
+}
+
+/// Counts the records that are not those of elements.
+pub fn count_keys<T>(records: &[(Address, T)]) -> u64 {
+    records.iter().filter(|(address, _)| address.element.is_none()).count() as u64
 }
 
 fn behind_length(part: Vec<u8>) -> Vec<u8> {
@@ -188,7 +193,7 @@ pub struct BackupReader {
     hash: Xxh3,
     place: ReadPhase,
     keys: u64,
-    last: Option<Key>,
+    last: Option<Address>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -261,7 +266,7 @@ impl BackupReader {
                     return wrong("its parts are not in order".to_owned());
                 }
                 self.last = keys.last().map(|(key, _)| key.clone());
-                self.keys += keys.len() as u64;
+                self.keys += count_keys(keys);
             }
             (_, BackupPart::End(end)) => {
                 if end.keys != self.keys {

@@ -11,12 +11,13 @@ use super::value::Wide;
 use super::{FormatError, ancestry, dto, frame};
 use crate::causality::{Dot, Hlc};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, RequestRecord, TraceContext};
-use crate::types::{Entry, Expiry, MinProtocol, Value};
+use crate::types::{ElementEntry, Entry, Expiry, Meta, MinProtocol, Name, Value};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
 /// Only ops that [need](Op::min_protocol) protocol 3 have this version, so that older nodes can read all others.
 const VERSION_OF_PROTOCOL_3: u8 = 2;
+const VERSION_OF_PROTOCOL_4: u8 = 3;
 
 /// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
 /// other kinds of records put before a key.
@@ -66,6 +67,10 @@ struct EntryDto<'a> {
     expiry: Option<Expiry>,
     #[n(4)]
     touches: Option<Vec<Dot>>,
+    #[n(5)]
+    meta: Option<Meta>,
+    #[b(6)]
+    elements: Option<List<'a, ElementEntry>>,
 }
 
 #[derive(Encode, Decode)]
@@ -80,9 +85,12 @@ struct TraceDto {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches } = self;
+        let Entry { key, value, replaces, expiry, touches, meta, elements } = self;
         let (key, replaces) = (&**key, List::Borrowed(replaces));
-        if expiry.is_set() {
+        if meta.is_some() || !elements.is_empty() {
+            let expiry = expiry.is_set().then_some(expiry);
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements).encode(to, context)
+        } else if expiry.is_set() {
             (key, value, replaces, expiry, touches).encode(to, context)
         } else {
             (key, value, replaces).encode(to, context)
@@ -92,9 +100,23 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches } = from.decode_with(context)?;
+        let EntryDto { key, value, replaces, expiry, touches, meta, elements } = from.decode_with(context)?;
         let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
-        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches })
+        let (meta, elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
+        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches, meta, elements })
+    }
+}
+
+impl<C> Encode<C> for ElementEntry {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        (&self.name, &self.value, &self.replaces, self.meta.as_deref()).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for ElementEntry {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (name, value, replaces, meta): (Name, _, List<'_, Dot>, Option<Meta>) = from.decode_with(context)?;
+        Ok(Self { name, value, replaces: replaces.into_vec(), meta: meta.map(Into::into) })
     }
 }
 
@@ -148,10 +170,7 @@ pub fn encode(op: &Op) -> Vec<u8> {
     const ENTRY_BYTES: usize = 32;
     /// The usual capacity of a frame has this much room for entries.
     const USUAL_BYTES: usize = 128;
-    let bytes = op
-        .entries
-        .iter()
-        .map(|entry| ENTRY_BYTES + entry.key.len() + entry.value.as_ref().map_or(0, Value::stored_bytes));
+    let bytes = op.entries.iter().map(|entry| ENTRY_BYTES + entry.size());
     dto::seal_with_room(version_of(op), bytes.sum::<usize>().saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
@@ -172,12 +191,13 @@ fn version_of(op: &Op) -> u8 {
     match op.min_protocol() {
         MinProtocol::V1 => VERSION,
         MinProtocol::V3 => VERSION_OF_PROTOCOL_3,
+        MinProtocol::V4 => VERSION_OF_PROTOCOL_4,
     }
 }
 
 /// Decodes an op and checks all rules for ops, so that no later step can fail because of its content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_3, bytes)?;
+    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_4, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
     // Refuse other encodings: this node would store and forward such an op with other bytes, and lose a part of it.
     let is_exact = dto::is_written_as(&dto, payload);
@@ -202,9 +222,9 @@ pub fn dot(bytes: &[u8]) -> Result<Dot, FormatError> {
 }
 
 /// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]: always true if it has one, and
-/// rarely if not, unless it needs protocol 3. Reads only the end of the bytes that [`encode()`] returned, where the key is.
+/// rarely if not, unless it needs protocol 3 or 4. Reads only the end of the bytes that [`encode()`] returned, where the key is.
 pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
-    if bytes.first() == Some(&VERSION_OF_PROTOCOL_3) {
+    if bytes.first() > Some(&VERSION) {
         return true;
     }
     let payload = &bytes[..bytes.len().saturating_sub(frame::CHECKSUM_BYTES)];
@@ -221,12 +241,13 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 /// Decodes an op in any encoding, and without checks of its content.
 #[cfg(test)]
 pub(super) fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_3, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_4, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }
 
 fn problem(op: &Op) -> Option<&'static str> {
-    let replaced = op.entries.iter().flat_map(|entry| entry.replaces.iter().chain(&entry.touches));
+    let of_elements = op.entries.iter().flat_map(|entry| &entry.elements).flat_map(|element| &element.replaces);
+    let replaced = op.entries.iter().flat_map(|entry| entry.replaces.iter().chain(&entry.touches)).chain(of_elements);
     let mut dots = op.parents.iter().chain(&op.deps).chain(replaced).chain([&op.dot]);
     if dots.any(|dot| !dto::is_counter(dot.counter)) {
         return Some("a counter is out of range");
@@ -265,11 +286,14 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         if dto::has_one_twice(entry.replaces.iter()) {
             return Some("it replaces a sibling twice");
         }
-        if entry.is_touch() && !entry.replaces.is_empty() {
+        if entry.is_touch() && entry.value.is_none() && !entry.replaces.is_empty() {
             return Some("a touch replaces a sibling");
         }
         if entry.replaces.contains(&op.dot) {
             return Some("it replaces itself");
+        }
+        if dto::has_one_twice(entry.elements.iter().map(|element| &element.name)) {
+            return Some("it writes an element twice");
         }
     }
     dto::has_one_twice(op.entries.iter().map(|entry| &entry.key)).then_some("it writes a key twice")

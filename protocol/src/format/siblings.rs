@@ -1,7 +1,8 @@
 //! Key records: the siblings of one key, as the store keeps them.
 //!
 //! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
-//! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3.
+//! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3, and
+//! versions 5 and 6 for protocol 4. The records of elements have the same format.
 
 use std::borrow::Cow;
 
@@ -10,12 +11,13 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use super::dto::List;
+use super::value::collection_type;
 use super::{FormatError, dto, frame};
-use crate::causality::{Dot, Hlc};
-use crate::types::{Expiry, MinProtocol, Sibling, Siblings, Value};
+use crate::causality::{Dot, Hlc, WallMs};
+use crate::types::{Expiry, Meta, MinProtocol, RecordClass, RecordGroup, Sibling, Siblings, Value};
 
 const WHAT: &str = "key record";
-const NEWEST_VERSION: u8 = 4;
+const NEWEST_VERSION: u8 = 6;
 
 /// A key as the store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,8 +57,9 @@ impl KeyRecord {
     /// Decodes a record; it has at least one sibling.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
-        let SiblingsDto { siblings, pointers } = dto::read(WHAT, payload)?;
-        let siblings = checked(siblings.into_vec())?;
+        let SiblingsDto { siblings, pointers, tally } = dto::read(WHAT, payload)?;
+        let mut siblings = checked(siblings.into_vec())?;
+        siblings.tally = tally.into_vec().into();
         if version != version_of(&siblings) {
             return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
         }
@@ -72,6 +75,29 @@ struct SiblingsDto<'a> {
     #[b(1)]
     #[cbor(skip_if = "List::is_empty")]
     pointers: List<'a, ValuePointer>,
+    #[b(2)]
+    #[cbor(skip_if = "List::is_empty")]
+    tally: List<'a, RecordGroup>,
+}
+
+impl<C> Encode<C> for RecordGroup {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        let (class, time) = match self.class {
+            RecordClass::Live(time) => (0_u8, time),
+            RecordClass::Dead(time) => (1, time),
+            RecordClass::Clearing(time) => (2, time),
+        };
+        (self.kind as u8, class, time.0, self.count).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for RecordGroup {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (kind, class, time, count): (u8, u8, u64, u64) = from.decode_with(context)?;
+        let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Clearing];
+        let class = classes.get(usize::from(class)).ok_or_else(|| decode::Error::unknown_variant(class.into()))?;
+        Ok(Self { kind: collection_type(kind)?, class: class(WallMs(time)), count })
+    }
 }
 
 #[derive(Encode, Decode)]
@@ -86,21 +112,25 @@ struct SiblingDto<'a> {
     value: Option<Cow<'a, Value>>,
     #[n(4)]
     expiry: Option<Expiry>,
+    #[n(5)]
+    meta: Option<Cow<'a, Meta>>,
 }
 
 impl<C> Encode<C> for Sibling {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let value = self.value.is_loaded().then_some(Cow::Borrowed(&self.value));
         let expiry = self.expiry.is_set().then_some(self.expiry);
-        SiblingDto { dot: self.dot, hlc: self.hlc.0, arrival: self.arrival, value, expiry }.encode(to, context)
+        let meta = self.meta.as_deref().map(Cow::Borrowed);
+        SiblingDto { dot: self.dot, hlc: self.hlc.0, arrival: self.arrival, value, expiry, meta }.encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Sibling {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let SiblingDto { dot, hlc, arrival, value, expiry } = from.decode_with(context)?;
+        let SiblingDto { dot, hlc, arrival, value, expiry, meta } = from.decode_with(context)?;
         let value = value.map_or(Value::NotLoaded, Cow::into_owned);
-        Ok(Self { dot, hlc: Hlc(hlc), arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET) })
+        let meta = meta.map(|meta| meta.into_owned().into());
+        Ok(Self { dot, hlc: Hlc(hlc), arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta })
     }
 }
 
@@ -110,7 +140,11 @@ pub fn encode(siblings: &Siblings) -> Vec<u8> {
 }
 
 fn encode_with(siblings: &Siblings, pointers: &[ValuePointer]) -> Vec<u8> {
-    let record = SiblingsDto { siblings: List::Borrowed(siblings.as_slice()), pointers: List::Borrowed(pointers) };
+    let record = SiblingsDto {
+        siblings: List::Borrowed(siblings.as_slice()),
+        pointers: List::Borrowed(pointers),
+        tally: List::Borrowed(siblings.tally.groups()),
+    };
     dto::seal_with_room(
         version_of(siblings),
         siblings.iter().map(|sibling| sibling.value.stored_bytes()).sum(),
@@ -133,6 +167,7 @@ fn version_of(siblings: &Siblings) -> u8 {
     let whole = match siblings.min_protocol() {
         MinProtocol::V1 => 1,
         MinProtocol::V3 => 3,
+        MinProtocol::V4 => 5,
     };
     whole + u8::from(!siblings.is_loaded())
 }

@@ -9,7 +9,7 @@ use super::op::MAX_KEY_BYTES;
 use super::{FormatError, ancestry, dto, message, siblings};
 use crate::causality::{Ancestry, Dot, Incarnation, NodeId, Origin, VersionVector};
 use crate::replica::{Push, PushAnswer};
-use crate::types::{Key, Siblings};
+use crate::types::{Address, Name, Siblings};
 
 const CHUNK: &str = "chunk of a state";
 const ANSWER: &str = "answer to a chunk";
@@ -22,12 +22,12 @@ pub struct TransferChunk {
     pub push: Push,
     /// The id of the state transfer.
     pub transfer: u64,
-    /// The chunk begins after this key; with `None`, at the first key.
-    pub after: Option<Key>,
+    /// The chunk begins after this record; with `None`, at the first.
+    pub after: Option<Address>,
     /// Describes the whole state; only the first chunk has it.
     pub head: Option<StateHead>,
-    /// Keys in byte order, with their siblings. Between them, the state has no other keys.
-    pub keys: Vec<(Key, Siblings)>,
+    /// Records in order. Between them, the state has no others.
+    pub keys: Vec<(Address, Siblings)>,
     pub is_last: bool,
 }
 
@@ -58,8 +58,8 @@ pub enum ChunkOutcome {
         /// The node whose state it is busy with; the receiver itself if it can't use this one.
         with: NodeId,
     },
-    /// The receiver has all keys up to this one, and wants those after it. `None`: it has none, and wants all.
-    UpTo(Option<Key>),
+    /// The receiver has all records up to this one, and wants those after it. `None`: it has none, and wants all.
+    UpTo(Option<Address>),
     /// The receiver has the whole state, or already had all its ops.
     All,
 }
@@ -79,6 +79,8 @@ struct ChunkDto<'a> {
     keys: Vec<KeyDto<'a>>,
     #[n(5)]
     is_last: bool,
+    #[n(6)]
+    after_element: Option<Name>,
 }
 
 #[derive(Encode, Decode)]
@@ -108,6 +110,8 @@ pub(super) struct KeyDto<'a> {
     key: &'a str,
     #[b(1)]
     siblings: &'a ByteSlice,
+    #[n(2)]
+    element: Option<Name>,
 }
 
 #[derive(Encode, Decode)]
@@ -124,7 +128,7 @@ enum ChunkOutcomeDto<'a> {
     #[n(0)]
     Busy(#[n(0)] u32),
     #[n(1)]
-    UpTo(#[b(0)] Option<&'a str>),
+    UpTo(#[b(0)] Option<&'a str>, #[n(1)] Option<Name>),
     #[n(2)]
     All,
 }
@@ -134,15 +138,16 @@ enum ChunkOutcomeDto<'a> {
 pub fn encode_chunk(
     push: &Push,
     transfer: u64,
-    after: Option<&str>,
+    after: Option<&Address>,
     head: Option<&StateHead>,
-    keys: &[(String, impl AsRef<[u8]>)],
+    keys: &[(Address, impl AsRef<[u8]>)],
     is_last: bool,
 ) -> Vec<u8> {
     let dto = ChunkDto {
         push: message::write_push(push, &[] as &[&[u8]]),
         transfer,
-        after,
+        after: after.map(|after| &*after.key),
+        after_element: after.and_then(|after| after.element.clone()),
         head: head.map(write_head),
         keys: write_keys(keys),
         is_last,
@@ -155,7 +160,8 @@ pub fn encode_chunk(
 pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
     let dto: ChunkDto<'_> = dto::open(CHUNK, VERSION, bytes)?;
     let malformed = |problem: &str| Err(FormatError::malformed(CHUNK, problem));
-    let ChunkDto { push, transfer, after, head, keys, is_last } = dto;
+    let ChunkDto { push, transfer, after, head, keys, is_last, after_element } = dto;
+    let after = address(after, after_element);
     let push = message::read_push(CHUNK, push)?;
     if !push.ops.is_empty() {
         return malformed("it carries ops");
@@ -169,17 +175,23 @@ pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
     Ok(TransferChunk {
         push,
         transfer,
-        after: after.map(Key::from),
         head: head.map(|head| read_head(CHUNK, head)).transpose()?,
-        keys: read_keys(CHUNK, after, keys)?,
+        keys: read_keys(CHUNK, after.as_ref(), keys)?,
+        after,
         is_last,
     })
+}
+
+fn address(key: Option<&str>, element: Option<Name>) -> Option<Address> {
+    Some(Address { key: key?.into(), element })
 }
 
 pub fn encode_answer(answer: &ChunkAnswer) -> Vec<u8> {
     let outcome = match &answer.outcome {
         ChunkOutcome::Busy { with } => ChunkOutcomeDto::Busy(with.0),
-        ChunkOutcome::UpTo(key) => ChunkOutcomeDto::UpTo(key.as_deref()),
+        ChunkOutcome::UpTo(last) => {
+            ChunkOutcomeDto::UpTo(last.as_ref().map(|it| &*it.key), last.as_ref().and_then(|it| it.element.clone()))
+        }
         ChunkOutcome::All => ChunkOutcomeDto::All,
     };
     dto::seal(VERSION, &ChunkAnswerDto { answer: message::write_answer(&answer.answer), outcome })
@@ -189,31 +201,36 @@ pub fn decode_answer(bytes: &[u8]) -> Result<ChunkAnswer, FormatError> {
     let ChunkAnswerDto { answer, outcome } = dto::open(ANSWER, VERSION, bytes)?;
     let outcome = match outcome {
         ChunkOutcomeDto::Busy(with) => ChunkOutcome::Busy { with: NodeId(with) },
-        ChunkOutcomeDto::UpTo(key) => ChunkOutcome::UpTo(key.map(Key::from)),
+        ChunkOutcomeDto::UpTo(key, element) => ChunkOutcome::UpTo(address(key, element)),
         ChunkOutcomeDto::All => ChunkOutcome::All,
     };
     Ok(ChunkAnswer { answer: message::read_answer(ANSWER, answer)?, outcome })
 }
 
 /// Each key comes with its siblings as stored.
-pub(super) fn write_keys(keys: &[(String, impl AsRef<[u8]>)]) -> Vec<KeyDto<'_>> {
-    keys.iter().map(|(key, siblings)| KeyDto { key, siblings: siblings.as_ref().into() }).collect()
+pub(super) fn write_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<KeyDto<'_>> {
+    keys.iter()
+        .map(|(it, siblings)| KeyDto { key: &it.key, siblings: siblings.as_ref().into(), element: it.element.clone() })
+        .collect()
 }
 
-/// Decodes keys, which must be in order and greater than `after`. `what` names the record in errors.
+/// Decodes records, which must be in order and greater than `after`. `what` names the frame in errors.
 pub(super) fn read_keys(
     what: &'static str,
-    after: Option<&str>,
+    after: Option<&Address>,
     keys: Vec<KeyDto<'_>>,
-) -> Result<Vec<(Key, Siblings)>, FormatError> {
-    let names = after.into_iter().chain(keys.iter().map(|dto| dto.key));
-    if names.clone().any(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
+) -> Result<Vec<(Address, Siblings)>, FormatError> {
+    let after = after.map(|after| (&*after.key, &after.element));
+    let addresses = after.into_iter().chain(keys.iter().map(|dto| (dto.key, &dto.element)));
+    if addresses.clone().any(|(key, _)| key.is_empty() || key.len() > MAX_KEY_BYTES) {
         return Err(FormatError::malformed(what, "a key is empty or too long"));
     }
-    if !names.is_sorted_by(|left, right| left < right) {
+    if !addresses.is_sorted_by(|left, right| left < right) {
         return Err(FormatError::malformed(what, "its keys are not in order"));
     }
-    keys.into_iter().map(|KeyDto { key, siblings }| Ok((key.into(), siblings::decode(siblings)?))).collect()
+    let read =
+        |KeyDto { key, siblings, element }| Ok((Address { key: key.into(), element }, siblings::decode(siblings)?));
+    keys.into_iter().map(read).collect()
 }
 
 fn write_parents<'a>((origin, parents): (Origin, &'a [Dot])) -> ParentsDto<'a> {

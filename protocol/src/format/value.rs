@@ -1,4 +1,6 @@
-//! Values and expiries, as ops and key records contain them.
+//! Values, expiries and what else siblings say, as ops and key records contain them.
+
+use std::sync::Arc;
 
 use minicbor::bytes::{ByteArray, ByteSlice};
 use minicbor::data::Type;
@@ -6,27 +8,47 @@ use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
-use crate::causality::{Hlc, WallMs};
-use crate::types::{ByteString, Expiry, Field, Map, Value};
+use crate::causality::{Dot, Hlc, WallMs};
+use crate::types::{ByteString, CollectionType, DataType, Expiry, Field, Map, Meta, Name, Part, Reset, Value};
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
 const BINARY: u8 = 0;
-const COUNTER_PART: u8 = 1;
+const OLD_PART: u8 = 1;
 /// The bytes are a sequence of `[name, stamp, value or null]`, in the order of the names.
-const MAP: u8 = 2;
+const OLD_MAP: u8 = 2;
+/// The bytes are a [`PartDto`].
+const PART: u8 = 3;
+/// The byte is the type of the collection.
+const HEAD: u8 = 4;
+/// The byte is the type of the collection; a counter has none.
+const RENEWAL: u8 = 5;
+const MEMBER: u8 = 6;
+const TOMBSTONE: u8 = 7;
+const CLEARING: u8 = 8;
 
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
 
+/// Run, total, base, continued string.
+type PartDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
+
 impl<C> Encode<C> for Value {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
-        match self {
-            Self::String(ByteString::Text(text)) => to.str(text)?.ok(),
-            Self::String(ByteString::Binary(bytes)) => to.array(2)?.u8(BINARY)?.bytes(bytes)?.ok(),
-            Self::Part(part) => to.array(2)?.u8(COUNTER_PART)?.bytes(&part.to_be_bytes())?.ok(),
-            Self::Map(map) => to.array(2)?.u8(MAP)?.bytes(&encode_map(map))?.ok(),
-            Self::NotLoaded => Err(encode::Error::message("a value was not loaded")),
-        }
+        let (kind, bytes): (u8, &[u8]) = match self {
+            Self::String(ByteString::Text(text)) => return to.str(text)?.ok(),
+            Self::String(ByteString::Binary(bytes)) => (BINARY, bytes),
+            Self::OldPart(part) => (OLD_PART, &part.to_be_bytes()),
+            Self::OldMap(map) => (OLD_MAP, &encode_map(map)),
+            Self::Part(part) => (PART, &encode_part(part)),
+            Self::Head(kind) => (HEAD, &[*kind as u8]),
+            Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
+            Self::Renewal(_) => (RENEWAL, &[]),
+            Self::Member => (MEMBER, &[]),
+            Self::Tombstone => (TOMBSTONE, &[]),
+            Self::Clearing => (CLEARING, &[]),
+            Self::NotLoaded => return Err(encode::Error::message("a value was not loaded")),
+        };
+        to.array(2)?.u8(kind)?.bytes(bytes)?.ok()
     }
 }
 
@@ -36,15 +58,102 @@ impl<'b, C> Decode<'b, C> for Value {
             return from.str().map(Self::from);
         }
         let (kind, bytes): (u8, &ByteSlice) = from.decode_with(context)?;
-        match kind {
-            BINARY => Ok(Self::from_bytes(bytes)),
-            COUNTER_PART => match bytes[..].try_into() {
-                Ok(part) => Ok(Self::Part(i128::from_be_bytes(part))),
+        match (kind, &bytes[..]) {
+            (BINARY, bytes) => Ok(Self::from_bytes(bytes)),
+            (OLD_PART, bytes) => match bytes.try_into() {
+                Ok(part) => Ok(Self::OldPart(i128::from_be_bytes(part))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
-            MAP => decode_map(bytes).map(|map| Self::Map(map.into())),
-            unknown => Err(decode::Error::unknown_variant(unknown.into())),
+            (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::OldMap(map.into())),
+            (PART, bytes) => {
+                let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
+                let (total, base) = (i128::from_be_bytes(total.into()), base.map(|(hlc, number)| (Hlc(hlc), number)));
+                Ok(Self::Part(Part { run, total, base, continues }.into()))
+            }
+            (HEAD, [kind]) => collection_type(*kind).map(Self::Head),
+            (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Self::Renewal(DataType::Collection(kind))),
+            (RENEWAL, []) => Ok(Self::Renewal(DataType::Counter)),
+            (MEMBER, []) => Ok(Self::Member),
+            (TOMBSTONE, []) => Ok(Self::Tombstone),
+            (CLEARING, []) => Ok(Self::Clearing),
+            (unknown, _) => Err(decode::Error::unknown_variant(unknown.into())),
         }
+    }
+}
+
+pub(super) fn collection_type(number: u8) -> Result<CollectionType, decode::Error> {
+    CollectionType::of_number(number).ok_or_else(|| decode::Error::unknown_variant(number.into()))
+}
+
+fn encode_part(Part { run, total, base, continues }: &Part) -> Vec<u8> {
+    let dto: PartDto = (*run, total.to_be_bytes().into(), base.map(|(hlc, number)| (hlc.0, number)), *continues);
+    let mut bytes = Vec::with_capacity(80);
+    minicbor::encode(dto, &mut bytes).expect("writing to memory can't fail");
+    bytes
+}
+
+impl<C> Encode<C> for Name {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        to.bytes(self.as_bytes())?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Name {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        Self::from_bytes(from.bytes()?).ok_or_else(|| decode::Error::message("the address of an element is invalid"))
+    }
+}
+
+/// The array ends before the first of the fields that say nothing.
+#[derive(Encode, Decode)]
+struct MetaDto<'a> {
+    #[n(0)]
+    since: u64,
+    #[n(1)]
+    written: u64,
+    /// Part, run, total, time.
+    #[n(2)]
+    resets: Option<Vec<(Dot, u64, Wide, u64)>>,
+    #[b(3)]
+    name: Option<&'a ByteSlice>,
+    #[n(4)]
+    is_apart: Option<bool>,
+    #[n(5)]
+    over: Option<u64>,
+}
+
+impl<C> Encode<C> for Meta {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total.to_be_bytes().into(), it.at.0));
+        let dto = MetaDto {
+            since: self.since.0,
+            written: self.written.0,
+            resets: (!self.resets.is_empty()).then(|| resets.collect()),
+            name: self.name.as_deref().map(Into::into),
+            is_apart: self.is_apart.then_some(true),
+            over: Some(self.over.0).filter(|over| *over > 0),
+        };
+        dto.encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Meta {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let MetaDto { since, written, resets, name, is_apart, over } = from.decode_with(context)?;
+        let reset = |(part, run, total, at): (Dot, u64, Wide, u64)| Reset {
+            part,
+            run,
+            total: i128::from_be_bytes(total.into()),
+            at: WallMs(at),
+        };
+        Ok(Self {
+            since: WallMs(since),
+            written: WallMs(written),
+            resets: resets.unwrap_or_default().into_iter().map(reset).collect(),
+            name: name.map(|name| Arc::from(&name[..])),
+            is_apart: is_apart.unwrap_or(false),
+            over: Hlc(over.unwrap_or(0)),
+        })
     }
 }
 

@@ -121,8 +121,7 @@ impl DeliveryBuffer {
 }
 
 fn size(op: &Op) -> usize {
-    let entries = op.entries.iter().map(|entry| entry.key.len() + entry.value.as_ref().map_or(0, |value| value.size()));
-    entries.sum()
+    op.entries.iter().map(|entry| entry.size()).sum()
 }
 
 #[cfg(test)]

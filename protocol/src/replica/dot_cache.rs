@@ -17,7 +17,7 @@ use crate::types::{Key, KeySummary, Siblings};
 /// The memory of a shard at its full size. Each slot has a control byte.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary of all cached keys.
-const PLAIN: KeySummary = KeySummary { values: 1, removal: None, has_large_value: false };
+const PLAIN: KeySummary = KeySummary { values: 1, removal: None, has_large_value: false, has_new_forms: false };
 
 #[derive(Debug)]
 pub(super) struct DotCache {
@@ -65,7 +65,8 @@ impl DotCache {
     pub(super) fn replace(&mut self, key: &str, siblings: &Siblings) {
         let Some((shard, key)) = self.locate(key) else { return };
         let shard = &mut self.shards[shard];
-        let only = siblings.latest().filter(|_| siblings.len() == 1 && siblings.summary() == PLAIN);
+        let only =
+            siblings.latest().filter(|it| siblings.len() == 1 && it.meta.is_none() && siblings.summary() == PLAIN);
         let new = only.map(|only| {
             let Dot { origin: Origin { node, incarnation }, counter } = only.dot;
             CachedDot { key, node, incarnation, counter }

@@ -11,7 +11,7 @@ use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::counter::NotACounter;
-use crate::types::{Change, Entry, Key, KeySummary, Siblings};
+use crate::types::{Change, ChangeError, Entry, Horizon, Key, KeySummary, Name, Siblings};
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -185,7 +185,7 @@ impl WriteResults {
         if sums.is_empty() && !entries.iter().any(|entry| entry.expiry.is_set()) {
             return None;
         }
-        let is_missing = |entry: &&Entry| entry.is_touch() && entry.touches.is_empty();
+        let is_missing = |entry: &&Entry| entry.value.is_none() && entry.is_touch() && entry.touches.is_empty();
         let counters = entries.iter().filter(|entry| entry.is_add()).map(|entry| entry.key.clone());
         Some(Arc::new(Self {
             sums: counters.zip(sums.iter().copied()).collect(),
@@ -204,6 +204,10 @@ pub enum WriteError {
     TooManySiblings { key: Key, siblings: usize, limit: usize },
     #[error("key '{key}' holds a value that is not a counter: delete it first, or add to another key")]
     NotACounter { key: Key },
+    #[error(
+        "over the limit of {limit} bytes in a hash (CAUSEWAY_MAX_VALUE_BYTES), which holds while a node runs 0.2.0"
+    )]
+    OldMapTooLarge { limit: usize },
     /// The answer to [`Change::RemoveExpired`] if all values were renewed or removed meanwhile.
     #[error("no value is due for removal")]
     NothingExpired,
@@ -235,9 +239,13 @@ impl From<Unreadable> for WriteError {
     }
 }
 
-impl From<NotACounter> for WriteError {
-    fn from(NotACounter(key): NotACounter) -> Self {
-        Self::NotACounter { key }
+impl From<ChangeError> for WriteError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::NotACounter(NotACounter(key)) => Self::NotACounter { key },
+            ChangeError::OldMapTooLarge(limit) => Self::OldMapTooLarge { limit },
+            ChangeError::Unreadable(error) => error.into(),
+        }
     }
 }
 
@@ -259,7 +267,9 @@ pub struct KeyUpdate {
     pub before: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// After an add or a delete, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
+    /// The records of the entry's elements after the op, in its order.
+    pub elements: Vec<(Name, Siblings)>,
+    /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<i128>,
 }
@@ -403,8 +413,8 @@ pub struct View {
     /// Nodes that pushed but are not configured here, and when each was last heard. Limited to a few.
     pub unknown_members: BTreeMap<NodeId, WallMs>,
     pub time: ClusterTime,
-    /// The cluster time up to which this node has all ops of a majority; `None` if it is unknown.
-    pub horizon: Option<WallMs>,
+    /// `None` if it is unknown.
+    pub horizon: Option<Horizon>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,
 }

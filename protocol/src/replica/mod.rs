@@ -13,7 +13,7 @@
 //! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
 //! Views and statements show only `applied`, so they never include an op that is not durable. (See [`staging`].)
 //!
-//! A *key state* is the set of a key's [`Siblings`]. The store holds the key states. The replica reads them through
+//! A *key state* is the set of a key's [`Siblings`](crate::types::Siblings). The store holds the key states. The replica reads them through
 //! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`].
 //!
 //! # Causal delivery
@@ -86,6 +86,7 @@ mod link;
 mod members;
 mod message;
 mod op;
+mod overlay;
 mod peer_progress;
 mod protocol;
 mod receive;
@@ -109,39 +110,29 @@ pub use effect::{
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Op, RequestRecord, TraceContext};
+pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
-pub use staging::StagedState;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
 };
-use crate::types::Siblings;
+use crate::types::MinProtocol;
+pub use crate::types::{KeyStates, Unreadable};
 use cluster_clock::ClusterClock;
 use delivery::DeliveryBuffer;
 use dot_cache::DotCache;
 use duplicate_ids::DuplicateIds;
 use idempotency::IdempotencyCache;
 use link::Link;
+use overlay::Overlay;
 use receive::PendingAnswer;
 use removal::PeerHorizon;
-use staging::{Overlay, Staged};
+use staging::Staged;
 
 /// How many milliseconds after [`Replica::due`] an [`Input::Tick`] may come. This lets one tick serve everything that
 /// is due at about the same time.
 pub const TICK_MS: u64 = 25;
-
-/// Reads the stored siblings of keys, as of the last commit that the replica was told of, or a later one.
-pub trait KeyStates {
-    /// Returns the siblings of `key`; empty if the key does not exist. An error never means "no such key". A store
-    /// may leave out [values](crate::types::Value::NotLoaded). It keeps the stored value of a sibling that comes back without one.
-    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
-}
-
-/// A stored record that could not be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Unreadable(pub String);
 
 /// The identity and the limits of a replica.
 #[derive(Clone, Debug)]
@@ -154,6 +145,8 @@ pub struct ReplicaOptions {
     pub removed: BTreeSet<NodeId>,
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
+    /// The most elements that one op removes by their dots. A larger removal hides them, and later ops remove them.
+    pub max_removed_elements: u64,
     /// The most incarnations of this node. A write that would open one more is refused.
     pub max_incarnations: usize,
     /// The most ops in the delivery buffer.
@@ -180,6 +173,7 @@ impl ReplicaOptions {
             peers,
             removed: BTreeSet::new(),
             max_siblings: 64,
+            max_removed_elements: 10_000,
             max_incarnations: MAX_INCARNATIONS,
             max_waiting_ops: 65_536,
             max_waiting_bytes: 64 << 20,
@@ -240,6 +234,8 @@ pub struct Replica {
     unknown: BTreeMap<NodeId, WallMs>,
     idempotency: IdempotencyCache,
     duplicate_ids: DuplicateIds,
+    /// The newest protocol that all peers speak.
+    writable: MinProtocol,
     read_only: bool,
     /// Whether stored keys are damaged, so that this node needs a peer's state.
     wants_state: bool,
@@ -281,6 +277,7 @@ impl Replica {
             unknown: BTreeMap::new(),
             idempotency: IdempotencyCache::new(keyed),
             duplicate_ids: DuplicateIds::default(),
+            writable: MinProtocol::V4,
             read_only: false,
             wants_state: false,
             received_ops: 0,
@@ -291,7 +288,8 @@ impl Replica {
         }
     }
 
-    /// Takes one input and returns what to do. Reads from `states` only the keys that an op writes.
+    /// Takes one input and returns what to do. Reads from `states` only the keys that an op writes, as of the last
+    /// commit that it was told of or a later one.
     pub fn handle(&mut self, now: Now, input: Input, states: &dyn KeyStates) -> Vec<Effect> {
         self.set_time(now);
         let mut effects = Vec::new();
@@ -326,6 +324,11 @@ impl Replica {
     pub fn set_time(&mut self, now: Now) {
         self.now = now;
         self.cluster_clock.read_own(now);
+    }
+
+    /// Sets the newest protocol that all peers speak. Below version 4, counters and hashes are written in their old forms.
+    pub fn set_writable(&mut self, protocol: MinProtocol) {
+        self.writable = protocol;
     }
 
     fn cluster_time(&self) -> WallMs {

@@ -3,6 +3,7 @@
 //! A removal is an ordinary delete, so it wins against a renewal that the remover did not have. A node therefore removes
 //! only values whose grace period ended before its *horizon*: the last moment of which it knows that it has all ops
 //! that a majority had then. The horizon of a node that is cut off stands still, and a restarted node has none.
+//! Collections wait for the horizon of all members, but for at most a day.
 //!
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
@@ -12,7 +13,7 @@ use super::cluster_clock::majority;
 use super::effect::{MonoMs, View};
 use super::message::Statement;
 use crate::causality::{Ancestry, NodeId, VersionVector, WallMs};
-use crate::types::Removal;
+use crate::types::{Horizon, Removal};
 
 /// How long each member waits for the one before it.
 const TURN_MS: u64 = 60_000;
@@ -52,18 +53,19 @@ impl PeerHorizon {
 
 impl Replica {
     /// Returns the horizon in cluster time; `None` if this node must not remove anything.
-    pub(super) fn horizon(&self) -> Option<WallMs> {
+    pub(super) fn horizon(&self) -> Option<Horizon> {
         let time = self.cluster_clock.time();
         let mut moments: Vec<MonoMs> = self.horizons.iter().filter_map(|peer| peer.reached).collect();
         moments.push(self.now.mono);
         moments.sort_unstable();
         let moment = moments.iter().rev().nth(majority(self.horizons.len() + 1) - 1)?;
-        time.is_agreed.then(|| time.at(*moment))
+        let all = moments.first().filter(|_| moments.len() > self.horizons.len());
+        time.is_agreed.then(|| Horizon::new(time.at(*moment), all.map(|moment| time.at(*moment))))
     }
 }
 
 impl View {
-    /// Returns, for each node that ever wrote, the latest removal that is the turn of this node, `own`.
+    /// Returns, for each node that ever wrote, the latest removals that are the turn of this node, `own`.
     pub fn due_removals(&self, own: NodeId) -> Vec<Removal> {
         let Some(horizon) = self.horizon else { return Vec::new() };
         let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
@@ -71,8 +73,11 @@ impl View {
         let due = |writer: NodeId| {
             let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
             let turn = if writer == own { 0 } else { 1 + lower.count() as u64 };
-            Removal { writer, at: WallMs(horizon.0.saturating_sub(turn * TURN_MS)) }
+            [false, true].map(|waits_for_all| {
+                let at = WallMs(horizon.of(waits_for_all).0.saturating_sub(turn * TURN_MS));
+                Removal { waits_for_all, writer, at }
+            })
         };
-        writers.into_iter().map(due).collect()
+        writers.into_iter().flat_map(due).collect()
     }
 }

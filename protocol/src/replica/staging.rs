@@ -2,11 +2,7 @@
 //! result of the commit.
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasher;
 use std::sync::Arc;
-
-use indexmap::IndexMap;
-use siphasher::sip::SipHasher13;
 
 use super::delivery::ReceivedOp;
 use super::effect::{
@@ -14,73 +10,10 @@ use super::effect::{
 };
 use super::message::Rejection;
 use super::op::Op;
+use super::overlay::StagedState;
 use super::{KeyStates, Replica, Unreadable};
-use crate::causality::{CausalContext, Dot, Hlc, NodeId, WallMs};
-use crate::types::{Key, KeySummary, Sibling, Siblings};
-
-/// The keys that staged ops wrote, each with the position of the last such op. They take precedence over the store.
-#[derive(Debug)]
-pub(super) struct Overlay(IndexMap<Key, (u64, Siblings), SeededHasher>);
-
-/// Hashes with bits that clients don't know, so that they can't choose colliding keys.
-#[derive(Debug)]
-struct SeededHasher(u64);
-
-impl BuildHasher for SeededHasher {
-    type Hasher = SipHasher13;
-
-    fn build_hasher(&self) -> SipHasher13 {
-        SipHasher13::new_with_keys(self.0, 0)
-    }
-}
-
-impl Overlay {
-    /// The capacity that stays after a large commit. Each commit takes time in proportion to it.
-    const KEPT_CAPACITY: usize = 4_096;
-
-    pub(super) fn new(seed: u64) -> Self {
-        Self(IndexMap::with_hasher(SeededHasher(seed)))
-    }
-
-    fn drop_through(&mut self, through: u64) {
-        self.0.retain(|_, (last, _)| *last > through);
-        self.0.shrink_to(Self::KEPT_CAPACITY.max(4 * self.0.len()));
-    }
-
-    fn get(&self, key: &str) -> Option<&Siblings> {
-        self.0.get(key).map(|(_, siblings)| siblings)
-    }
-}
-
-/// The state that the next write will meet, as far as the store may not have it yet.
-#[derive(Clone, Copy, Debug)]
-pub struct StagedState<'a> {
-    overlay: &'a Overlay,
-    /// The log position of the last staged op.
-    pub position: u64,
-    /// The clock reading of the next op.
-    pub hlc: Hlc,
-    pub cluster_time: WallMs,
-}
-
-impl<'a> StagedState<'a> {
-    /// Returns the siblings of a key with all their values. `stored` reads them as of the last commit.
-    pub fn siblings<E>(self, key: &str, stored: impl FnOnce() -> Result<Siblings, E>) -> Result<Siblings, E> {
-        let Some(staged) = self.overlay.get(key) else { return stored() };
-        if staged.is_loaded() {
-            return Ok(staged.clone());
-        }
-        // A sibling without its value was read from the store, and no op has replaced it since.
-        let stored = stored()?;
-        let load = |it: &Sibling| it.with(stored.get(it.dot).unwrap_or(it).value.clone(), it.expiry);
-        Ok(Siblings::new(staged.iter().map(load).collect()))
-    }
-
-    /// Iterates over the keys that staged ops wrote or deleted.
-    pub fn keys(self) -> impl Iterator<Item = &'a Key> {
-        self.overlay.0.keys()
-    }
-}
+use crate::causality::{CausalContext, Dot, NodeId, WallMs};
+use crate::types::{Entry, KeySummary, MinProtocol, Siblings};
 
 /// A key without its values: enough for an op that replaces all of its siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,11 +34,17 @@ pub(super) struct KeyBefore {
     summary: KeySummary,
     /// Its siblings; may be empty if the op replaces them all.
     siblings: Siblings,
+    /// The record of each element that the op writes.
+    elements: Vec<Siblings>,
 }
 
-impl From<Siblings> for KeyBefore {
-    fn from(siblings: Siblings) -> Self {
-        Self { summary: siblings.summary(), siblings }
+impl KeyBefore {
+    pub(super) fn new(siblings: Siblings, elements: Vec<Siblings>) -> Self {
+        Self { summary: siblings.summary(), siblings, elements }
+    }
+
+    pub(super) fn has_values(&self) -> bool {
+        self.summary.values > 0
     }
 }
 
@@ -132,8 +71,7 @@ impl Replica {
     /// Returns the state for a write that depends on present values. It must be the next input, with the same `now`.
     pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
         self.set_time(now);
-        let (hlc, cluster_time) = (self.clock.next(now.wall), self.cluster_time());
-        StagedState { overlay: &self.overlay, position: self.position, hlc, cluster_time }
+        StagedState { overlay: &self.overlay, position: self.position, cluster_time: self.cluster_time() }
     }
 
     /// Returns the siblings of a key as of the last staged op.
@@ -149,7 +87,8 @@ impl Replica {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.staged_siblings(key, states)?).into()), Ok)
     }
 
-    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read.
+    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read, unless the
+    /// key may have a tally.
     pub(super) fn before(
         &self,
         key: &str,
@@ -157,8 +96,25 @@ impl Replica {
         replaces_all: bool,
         states: &dyn KeyStates,
     ) -> Result<KeyBefore, Unreadable> {
-        let siblings = if replaces_all { Siblings::default() } else { self.staged_siblings(key, states)? };
-        Ok(KeyBefore { summary, siblings })
+        let is_known = replaces_all && !summary.has_new_forms;
+        let siblings = if is_known { Siblings::default() } else { self.staged_siblings(key, states)? };
+        Ok(KeyBefore { summary, siblings, elements: Vec::new() })
+    }
+
+    /// Returns a key as it is before an entry of a peer's op.
+    fn before_entry(&self, entry: &Entry, states: &dyn KeyStates) -> Result<KeyBefore, Unreadable> {
+        if entry.min_protocol() < MinProtocol::V4 {
+            let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
+            let replaces_all = dots.iter().all(|dot| entry.replaces.contains(dot));
+            return self.before(&entry.key, summary, replaces_all, states);
+        }
+        let (siblings, records) = (self.staged_siblings(&entry.key, states)?, self.overlay.over(states));
+        let elements = entry.elements.iter().map(|element| match siblings.tally.is_empty() {
+            true => Ok(Siblings::default()),
+            false => records.element(&entry.key, &element.name),
+        });
+        let elements = elements.collect::<Result<_, _>>()?;
+        Ok(KeyBefore::new(siblings, elements))
     }
 
     /// Appends an op to the log. `keys` has the keys of its entries, in their order.
@@ -181,15 +137,15 @@ impl Replica {
             self.changed.insert(op.dot.origin, op.dot.counter);
         }
         let mut states = Vec::with_capacity(keys.len());
-        for (entry, KeyBefore { summary: before, mut siblings }) in op.entries.iter().zip(keys) {
-            siblings.apply(op.dot, op.hlc, self.position, entry);
+        for (entry, KeyBefore { summary: before, mut siblings, mut elements }) in op.entries.iter().zip(keys) {
+            siblings.apply_entry(op.dot, op.hlc, self.position, entry, &mut elements);
+            let elements: Vec<_> = entry.elements.iter().map(|element| element.name.clone()).zip(elements).collect();
             self.staged_totals.remove(before.values);
             self.staged_totals.add(siblings.value_count());
             self.dot_cache.replace(&entry.key, &siblings);
-            self.overlay.0.insert(entry.key.clone(), (self.position, siblings.clone()));
-            let counts = entry.is_add() || (entry.value.is_none() && !entry.is_touch());
-            let sum = if counts { siblings.sum(self.cluster_time()) } else { None };
-            states.push(KeyUpdate { key: entry.key.clone(), before, siblings, sum });
+            self.overlay.insert(self.position, entry.key.clone(), siblings.clone(), &elements);
+            let sum = if entry.may_change_sum() { siblings.sum(self.cluster_time()) } else { None };
+            states.push(KeyUpdate { key: entry.key.clone(), before, siblings, elements, sum });
         }
         effects.push(Effect::Append(Append { position: self.position, op: op.clone(), states }));
         self.idempotency.note(received, self.position, &op);
@@ -214,9 +170,7 @@ impl Replica {
             let mut keys = Vec::with_capacity(op.entries.len());
             self.dot_cache.prefetch(op.entries.iter().map(|entry| &entry.key));
             for entry in &op.entries {
-                let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
-                let replaces_all = dots.iter().all(|dot| entry.replaces.contains(dot));
-                keys.push(self.before(&entry.key, summary, replaces_all, states)?);
+                keys.push(self.before_entry(entry, states)?);
             }
             self.stage(op, keys, OpSource::Peer(from), at, effects);
             for waiting in self.buffer.take_blocked_on(dot) {
@@ -285,7 +239,7 @@ impl Replica {
         for answer in std::mem::take(&mut self.answers) {
             effects.push(Effect::Pushed { request: answer.request, outcome: Err(Rejection::ReadOnly) });
         }
-        self.overlay.0.clear();
+        self.overlay.clear();
         self.dot_cache.clear();
         self.buffer.clear();
         self.staged = self.applied.clone();

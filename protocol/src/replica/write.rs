@@ -8,7 +8,7 @@ use super::op::{Op, RequestRecord};
 use super::staging::{KeyBefore, OpSource, SiblingDots};
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
-use crate::types::{Change, Entry, Key, MinProtocol, NextOp, Value, remove_expired};
+use crate::types::{Change, Entry, EntryWriter, Key, MinProtocol, NextOp, PreparedEntry, RemovalBudget};
 
 /// The entries of an op that is not staged yet.
 struct PreparedWrite {
@@ -34,8 +34,7 @@ impl Replica {
         if once.as_ref().is_some_and(|once| self.repeat(now, request, once, &entries, effects)) {
             return;
         }
-        let is_recorded = once.is_some() && entries.iter().any(|(_, change)| change.min_protocol() > MinProtocol::V1);
-        let hash = is_recorded.then(|| request_hash(&entries));
+        let changes = once.is_some().then(|| entries.clone());
         let PreparedWrite { entries, keys, sums, removals } = match self.prepare(now, entries, &replaces, states) {
             Ok(prepared) => prepared,
             Err(error) => return effects.push(Effect::Written { request, outcome: Err(error) }),
@@ -46,7 +45,8 @@ impl Replica {
         let hlc = self.clock.tick(now.wall);
         let idempotency_key = once.map(|once| once.key);
         let results = WriteResults::of(&entries, &sums);
-        let record = hash.map(|hash| Box::new(RequestRecord { hash, sums }));
+        let recorded = changes.filter(|_| entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1));
+        let record = recorded.map(|changes| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
         let op = Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record });
         self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects);
     }
@@ -65,64 +65,67 @@ impl Replica {
         if self.is_out_of_incarnations() {
             return Err(WriteError::TooManyIncarnations { limit: self.options.max_incarnations });
         }
+        let last = self.last_own();
         let next = NextOp {
-            origin: self.last_own().map(|last| last.origin),
+            origin: last.map(|last| last.origin),
+            counter: last.map_or(1, |last| last.counter + 1),
             hlc: self.clock.next(now.wall),
             now: self.cluster_time(),
         };
+        let is_seen = |dot: Dot| match replaced {
+            Replaces::Held => true,
+            Replaces::Seen(context) => context.seen.covers(dot, &self.ancestry),
+        };
+        let (records, budget) = (&self.overlay.over(states), RemovalBudget::new(self.options.max_removed_elements));
+        let mut writer = EntryWriter { next, records, is_seen: &is_seen, writable: self.writable, budget };
         let (entries, keys) = (Vec::with_capacity(changes.len()), Vec::with_capacity(changes.len()));
         let mut prepared = PreparedWrite { entries, keys, sums: Vec::new(), removals: 0 };
         self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
-            prepared.sums.extend(change.value().and_then(Value::part));
-            let (entry, before) = match change {
-                Change::Set(value, life) => self.overwrite(next.set(key, value, life), replaced, states)?,
-                Change::Delete => self.overwrite(Entry::new(key, None, Vec::new()), replaced, states)?,
-                Change::Touch(ttl) => {
-                    let siblings = self.staged_siblings(&key, states)?;
-                    (next.touch(key, &siblings, ttl), siblings.into())
-                }
-                Change::Add(add) => {
-                    let siblings = self.staged_siblings(&key, states)?;
-                    let entry = next.add(key, &siblings, add)?;
-                    prepared.sums.push(siblings.sum(next.now).unwrap_or(0).wrapping_add(add.amount));
-                    (entry, siblings.into())
-                }
-                Change::RemoveExpired => {
-                    let siblings = self.staged_siblings(&key, states)?;
-                    let entry = self.horizon().and_then(|horizon| remove_expired(key, &siblings, horizon));
-                    let Some(entry) = entry else { continue };
-                    prepared.removals += 1;
-                    (entry, siblings.into())
-                }
+            let is_removal = matches!(change, Change::RemoveExpired(_));
+            let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared.sums, states)? else {
+                continue;
             };
+            prepared.removals += u64::from(is_removal && before.has_values() && !entry.replaces.is_empty());
             prepared.entries.push(entry);
             prepared.keys.push(before);
         }
         if prepared.entries.is_empty() { Err(WriteError::NothingExpired) } else { Ok(prepared) }
     }
 
-    /// Completes the entry of a write or a delete with the dots that it replaces.
-    fn overwrite(
+    /// Returns the entry of a change, if it has one, and its key. Notes the sum of an add.
+    fn entry(
         &self,
-        mut entry: Entry,
-        replaced: &Replaces,
+        writer: &mut EntryWriter<'_>,
+        key: Key,
+        change: Change,
+        sums: &mut Vec<i128>,
         states: &dyn KeyStates,
-    ) -> Result<(Entry, KeyBefore), WriteError> {
-        let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
-        let held = dots.len();
-        entry.replaces = match replaced {
-            Replaces::Held => dots,
-            Replaces::Seen(context) => {
-                dots.into_iter().filter(|dot| context.seen.covers(*dot, &self.ancestry)).collect()
+    ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
+        if let Change::Set(..) | Change::Delete = change {
+            let SiblingDots { mut dots, summary } = self.staged_dots(&key, states)?;
+            let held = dots.len();
+            dots.retain(|dot| (writer.is_seen)(*dot));
+            let (siblings, limit) = (summary.values, self.options.max_siblings);
+            if change != Change::Delete && dots.is_empty() && siblings >= limit {
+                return Err(WriteError::TooManySiblings { key, siblings, limit });
             }
-        };
-        let (siblings, limit) = (summary.values, self.options.max_siblings);
-        if entry.value.is_some() && entry.replaces.is_empty() && siblings >= limit {
-            return Err(WriteError::TooManySiblings { key: entry.key, siblings, limit });
+            // Most writes need only the dots that they replace.
+            if !summary.has_new_forms {
+                let before = self.before(&key, summary, dots.len() == held, states)?;
+                let entry = match change {
+                    Change::Set(value, life) => Entry { replaces: dots, ..writer.next.set(key, value, life) },
+                    _ => Entry::new(key, None, dots),
+                };
+                return Ok(Some((entry, before)));
+            }
         }
-        let before = self.before(&entry.key, summary, entry.replaces.len() == held, states)?;
-        Ok((entry, before))
+        let siblings = self.staged_siblings(&key, states)?;
+        let prepared = writer.entry(key, change, &siblings, || self.horizon())?;
+        Ok(prepared.map(|PreparedEntry { entry, elements, sum }| {
+            sums.extend(sum);
+            (entry, KeyBefore::new(siblings, elements))
+        }))
     }
 
     /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or

@@ -1,22 +1,28 @@
-//! What a client asks to do with a key, and the entries of the changes that work on all types.
+//! What a client asks to do with a key.
 
-use super::counter::Add;
+use super::address::Name;
+use super::collection::draft::ElementChanges;
+use super::counter::{Add, Restart};
 use super::entry::{Entry, Key};
 use super::expiry::{Expiry, Ttl};
-use super::siblings::Siblings;
-use super::value::{MinProtocol, Value};
-use crate::causality::{Hlc, Origin, WallMs};
+use super::value::{CollectionType, MinProtocol, Value};
+use crate::causality::{Dot, Hlc, Origin, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Writes a value. A counter begins anew, with this origin's part.
+    /// Writes a string.
     Set(Value, Life),
     Delete,
-    /// Gives the live siblings another expiry.
+    /// Gives the live values another expiry.
     Touch(Ttl),
     Add(Add),
-    /// Deletes the siblings whose grace period ended before the node's horizon. Only the node itself asks for this.
-    RemoveExpired,
+    /// Begins the key anew, as a counter.
+    Restart(Restart, Life),
+    /// Changes a collection. It has no life if no element is left. Valid only for the state that its transaction read.
+    Elements(Box<ElementChanges>, Option<Life>),
+    /// Deletes what is [garbage](super::Siblings::garbage) at the node's horizon: among the key's siblings, and among
+    /// these elements. Only the node itself asks for this.
+    RemoveExpired(Vec<Name>),
 }
 
 /// How long a written value lives.
@@ -42,18 +48,30 @@ impl Life {
 }
 
 impl Change {
+    /// Returns the oldest protocol that has a form for the change.
     pub fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, Life::For(Ttl::Unlimited)) => value.min_protocol(),
             Self::Set(value, Life::For(Ttl::Millis(_))) => value.min_protocol().max(MinProtocol::V3),
             Self::Set(value, Life::Until(expiry)) => value.min_protocol().max(expiry.min_protocol()),
-            Self::Touch(_) | Self::Add(_) => MinProtocol::V3,
-            Self::Delete | Self::RemoveExpired => MinProtocol::V1,
+            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => MinProtocol::V4,
+            Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
+            Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
         }
     }
 
     pub fn value(&self) -> Option<&Value> {
         if let Self::Set(value, _) = self { Some(value) } else { None }
+    }
+
+    /// Returns how many bytes the change counts for limits of memory and disk.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Set(value, _) => value.size(),
+            Self::Elements(changes, _) => changes.bytes,
+            Self::RemoveExpired(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
+            Self::Delete | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => 0,
+        }
     }
 }
 
@@ -69,6 +87,8 @@ impl From<Option<Value>> for Change {
 pub(crate) struct NextOp {
     /// `None` if the op opens an incarnation.
     pub(crate) origin: Option<Origin>,
+    /// The counter of its dot.
+    pub(crate) counter: u64,
     pub(crate) hlc: Hlc,
     /// Cluster time.
     pub(crate) now: WallMs,
@@ -81,28 +101,21 @@ impl NextOp {
         Expiry::new(stamp, self.now, ttl)
     }
 
-    /// Returns an entry that replaces nothing yet. The client's context decides what it replaces.
-    pub(crate) fn set(self, key: Key, value: Value, life: Life) -> Entry {
-        let expiry = match life {
+    /// Returns the expiry of a value that begins a key anew.
+    pub(super) fn expiry_of(self, life: Life) -> Expiry {
+        match life {
             Life::For(Ttl::Unlimited) => Expiry::UNSET,
             Life::For(ttl) => self.expiry(ttl, Expiry::UNSET),
             Life::Until(expiry) => expiry,
-        };
-        Entry { expiry, ..Entry::new(key, Some(value), Vec::new()) }
+        }
     }
 
-    /// A touch names its siblings by dot, so it can't bring back a deleted value.
-    pub(crate) fn touch(self, key: Key, siblings: &Siblings, ttl: Ttl) -> Entry {
-        let touches = siblings.unexpired(self.now).map(|(sibling, _)| sibling.dot).collect();
-        let expiry = self.expiry(ttl, siblings.newest_expiry(self.now));
-        Entry { expiry, touches, ..Entry::new(key, None, Vec::new()) }
+    pub(super) fn is_own(self, dot: Dot) -> bool {
+        Some(dot.origin) == self.origin
     }
-}
 
-/// Returns the delete of the siblings whose grace period is over at `horizon`, if there are any. Parts of a counter that
-/// share an expiry go together.
-pub(crate) fn remove_expired(key: Key, siblings: &Siblings, horizon: WallMs) -> Option<Entry> {
-    let due = siblings.with_expiries().filter(|(_, expiry)| expiry.removable_at().is_some_and(|at| at <= horizon));
-    let replaces: Vec<_> = due.map(|(sibling, _)| sibling.dot).collect();
-    (!replaces.is_empty()).then(|| Entry::new(key, None, replaces))
+    /// Returns an entry that replaces nothing yet. The client's context decides what it replaces.
+    pub(crate) fn set(self, key: Key, value: Value, life: Life) -> Entry {
+        Entry { expiry: self.expiry_of(life), ..Entry::new(key, Some(value), Vec::new()) }
+    }
 }

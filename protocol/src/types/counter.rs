@@ -1,13 +1,32 @@
-//! Counters. A counter has one sibling for each origin that added to it, a *part*. Only that origin changes the part, so
-//! concurrent adds never conflict. Readers see the sum of the live parts.
+//! Numbers that several nodes add to: counters, and fields of hashes.
+//!
+//! Each origin that added has one sibling, a *part*. Only that origin changes the part, so concurrent adds never conflict.
+//! Readers see the sum of the parts, less what [resets](super::resets) undid, on top of a *base*: the newest whole number
+//! that was written as a string.
 
 use super::change::{Life, NextOp};
 use super::entry::{Entry, Key};
-use super::expiry::{Expiry, Ttl};
+use super::expiry::Ttl;
+use super::key_state::{KeyValue, Port};
 use super::keyspace::{Edit, Item, Keyspace, Result};
+use super::legacy;
+use super::lifetime::Lifetime;
 use super::siblings::{Sibling, Siblings};
-use super::value::{ShownValue, Value};
-use crate::causality::WallMs;
+use super::value::{DataType, ShownValue, Value};
+use crate::causality::{Dot, Hlc};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The counter of the op that began this part's *run*. The origin begins a new run after its part was removed.
+    pub run: u64,
+    /// The sum of what the origin added in this run.
+    pub total: i128,
+    /// The base that the run's first op wrote, with that op's clock reading. An op writes one sibling for a key, so the
+    /// part carries the base. It counts until a reset undoes any of the run.
+    pub base: Option<(Hlc, i64)>,
+    /// The string that was the base when the part was written. HTTP shows the two as one value.
+    pub continues: Option<Dot>,
+}
 
 /// An addition to a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +34,7 @@ pub struct Add {
     pub amount: i128,
     /// `None` keeps the counter's expiry.
     pub ttl: Option<Ttl>,
-    /// Whether the add replaces values of other types. If not, a live one refuses it.
+    /// Whether the add continues what the Redis port shows, and replaces other values. If not, a live one refuses it.
     pub replaces_others: bool,
 }
 
@@ -26,92 +45,179 @@ impl Add {
     }
 }
 
-/// An add met a live value of another type under this key.
-pub(crate) struct NotACounter(pub(crate) Key);
+/// A write or a delete that is followed by adds in the same op.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restart {
+    /// The written number; `None` after a delete.
+    pub base: Option<i64>,
+    pub amount: i128,
+}
+
+impl Restart {
+    /// Returns the restart that adds to `old`, which must be nothing or a whole number.
+    pub(super) fn on(old: Option<&[u8]>, amount: i128) -> Self {
+        Self { base: old.and_then(whole_number), amount }
+    }
+
+    pub(super) fn plus(self, more: i128) -> Self {
+        Self { amount: self.amount + more, ..self }
+    }
+
+    pub(super) fn sum(self) -> i128 {
+        self.amount + i128::from(self.base.unwrap_or(0))
+    }
+}
+
+/// Parses a whole number in its shortest form, as Redis does: without blanks, a plus sign or leading zeros.
+pub fn whole_number(bytes: &[u8]) -> Option<i64> {
+    let (sign, digits) = match bytes {
+        [b'0'] | [b'1'..=b'9', ..] => (1, bytes),
+        [b'-', b'1'..=b'9', ..] => (-1, &bytes[1..]),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |number, digit| {
+        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
+    })
+}
 
 impl Value {
-    pub fn part(&self) -> Option<i128> {
-        if let Self::Part(part) = self { Some(*part) } else { None }
+    pub(super) fn part(&self) -> Option<&Part> {
+        if let Self::Part(part) = self { Some(part) } else { None }
+    }
+
+    pub(super) fn whole_number(&self) -> Option<i64> {
+        whole_number(self.string()?.as_bytes())
+    }
+
+    fn is_part(&self) -> bool {
+        matches!(self, Self::Part(_) | Self::OldPart(_))
     }
 }
 
 impl Entry {
     pub fn is_add(&self) -> bool {
-        matches!(self.value, Some(Value::Part(_)))
+        self.value.as_ref().is_some_and(Value::is_part)
     }
-}
-
-pub(super) fn show(parts: Vec<Sibling<i128>>) -> Option<Sibling<ShownValue>> {
-    Sibling::combine(parts, i128::wrapping_add, |sum| Some(ShownValue::Counter(sum)))
-}
-
-/// Returns the expiry of the parts that never got one. It is the greatest of the other parts, because one node may count
-/// while another sets the expiry.
-pub(super) fn inherited_expiry(siblings: &Siblings) -> Expiry {
-    siblings.parts().map(|part| part.expiry).max().unwrap_or(Expiry::UNSET)
 }
 
 impl Siblings {
     pub fn parts(&self) -> impl DoubleEndedIterator<Item = &Sibling> + Clone {
-        self.iter().filter(|sibling| sibling.value.part().is_some())
+        self.iter().filter(|sibling| sibling.value.is_part())
     }
 
-    /// Returns the sum of the parts that are live at `now`, if there are any.
-    pub(crate) fn sum(&self, now: WallMs) -> Option<i128> {
-        self.unexpired(now).filter_map(|(sibling, _)| sibling.value.part()).reduce(i128::wrapping_add)
+    /// Iterates over the parts that continue a string.
+    pub(super) fn continuing(&self, string: Dot) -> impl Iterator<Item = &Sibling> {
+        self.iter().filter(move |it| it.value.part().is_some_and(|part| part.continues == Some(string)))
+    }
+
+    pub(super) fn is_continued(&self, string: &Sibling) -> bool {
+        string.value.string().is_some() && self.continuing(string.dot).next().is_some()
+    }
+
+    /// Returns the sum of the parts among `members`, on top of the newest base among them and `other_base`.
+    pub(super) fn sum_of<'a>(
+        &self,
+        members: impl Iterator<Item = &'a Sibling>,
+        other_base: Option<(Hlc, i64)>,
+    ) -> i128 {
+        let (mut sum, mut base) = (0_i128, other_base.map(|(hlc, number)| (hlc, None, number)));
+        for Sibling { dot, hlc, value, .. } in members {
+            if let Some(part) = value.part() {
+                let undone = self.undone(*dot, part);
+                sum = sum.wrapping_add(part.total).wrapping_sub(undone.unwrap_or(0));
+                let carried = part.base.filter(|_| undone.is_none());
+                base = base.max(carried.map(|(hlc, number)| (hlc, Some(dot.origin.dot(part.run)), number)));
+            } else {
+                sum = sum.wrapping_add(legacy::amount(value));
+                base = base.max(value.whole_number().map(|number| (*hlc, Some(*dot), number)));
+            }
+        }
+        sum.wrapping_add(base.map_or(0, |(_, _, number)| number.into()))
     }
 }
 
+/// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
+pub(super) fn base_of(siblings: &Siblings, port: Port) -> Option<&Sibling> {
+    siblings.iter().find(|it| it.value.part().is_some())?;
+    let numbers = siblings.iter().filter(|it| it.value.whole_number().is_some());
+    numbers
+        .filter(|it| (port == Port::Redis && !it.meta().is_apart) || siblings.is_continued(it))
+        .max_by_key(|it| it.age())
+}
+
+/// Returns the counter of a key; and its old parts as a second one if there is a base, to which they are never added.
+pub(super) fn values(siblings: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
+    if siblings.parts().next().is_none() {
+        return [None, None];
+    }
+    let base = base_of(siblings, port).map(|base| base.dot);
+    let carries_base = |it: &Sibling| {
+        it.value.part().is_some_and(|part| part.base.is_some() && siblings.undone(it.dot, part).is_none())
+    };
+    let has_base = base.is_some() || siblings.iter().any(carries_base);
+    let head = |it: &Sibling| match it.value {
+        Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Lifetime::of_head(it)),
+        Value::OldPart(_) if !has_base => legacy::head(it),
+        _ if Some(it.dot) != base => None,
+        // A touch changes the time of a string, which must stay in the life of its parts.
+        _ => Some(
+            siblings
+                .continuing(it.dot)
+                .map(Lifetime::of_head)
+                .max_by_key(|part| (part.since, part.written))
+                .map_or_else(|| Lifetime::of_plain(it), |part| Lifetime { expiry: it.expiry, ..part }),
+        ),
+    };
+    let old_head = |it: &Sibling| legacy::head(it).filter(|_| it.value.is_part());
+    [counter(siblings, head), has_base.then(|| counter(siblings, old_head)).flatten()]
+}
+
+fn counter(siblings: &Siblings, head: impl Fn(&Sibling) -> Option<Lifetime>) -> Option<KeyValue<'_>> {
+    let life = Lifetime::last(siblings.iter().filter_map(&head))?;
+    let members: Vec<_> = siblings.iter().filter(|it| head(it).is_some_and(|head| head.since >= life.since)).collect();
+    members.iter().find(|it| it.value.is_part())?;
+    KeyValue::new(Some(ShownValue::Counter(siblings.sum_of(members.iter().copied(), None))), members, life)
+}
+
 impl NextOp {
-    /// Returns the entry that replaces this origin's part.
-    pub(crate) fn add(self, key: Key, siblings: &Siblings, add: Add) -> Result<Entry, NotACounter> {
-        if !add.replaces_others {
-            return self.add_to_part(key, siblings, add);
-        }
-        let mut entry = self.add_to_part(key, &Siblings::new(siblings.parts().cloned().collect()), add)?;
-        entry.replaces.extend(siblings.iter().filter(|it| it.value.part().is_none()).map(|other| other.dot));
-        Ok(entry)
+    /// Returns this origin's part after an add. `previous` is its present one, if that is shown.
+    pub(super) fn part(self, previous: Option<&Sibling>, amount: i128, continues: Option<Dot>) -> Value {
+        let part = match previous.and_then(|it| it.value.part()) {
+            Some(part) => Part { total: part.total.wrapping_add(amount), continues, ..*part },
+            None => Part { run: self.counter, total: amount, base: None, continues },
+        };
+        Value::Part(part.into())
+    }
+
+    pub(super) fn restarted_part(self, Restart { base, amount }: Restart) -> Value {
+        let base = base.map(|number| (self.hlc, number));
+        Value::Part(Part { run: self.counter, total: amount, base, continues: None }.into())
     }
 
     /// An incarnation never takes over the part of an earlier one: a copy of the disk could do the same, and the part
     /// would count twice.
-    fn add_to_part(self, key: Key, siblings: &Siblings, Add { amount, ttl, .. }: Add) -> Result<Entry, NotACounter> {
-        let all_expired = siblings.unexpired(self.now).next().is_none();
-        let (mut part, mut replaces, mut touches) = (amount, Vec::new(), Vec::new());
-        for (sibling, expiry) in siblings.with_expiries() {
-            let is_own = Some(sibling.dot.origin) == self.origin;
-            match (sibling.value.part(), expiry.is_live(self.now)) {
-                (None, true) => return Err(NotACounter(key)),
-                (Some(before), true) if is_own => {
-                    part = part.wrapping_add(before);
-                    replaces.push(sibling.dot);
-                }
-                (Some(_), true) => touches.extend(ttl.map(|_| sibling.dot)),
-                // An expired part without an expiry of its own must go, or it would inherit that of the new part.
-                (Some(_), false) if !is_own && !all_expired && sibling.expiry.is_set() => {}
-                (_, false) => replaces.push(sibling.dot),
-            }
-        }
-        let newest = siblings.newest_expiry(self.now);
-        let expiry = ttl.map_or(newest, |ttl| self.expiry(ttl, newest));
-        Ok(Entry { key, value: Some(Value::Part(part)), replaces, expiry, touches })
+    pub(super) fn is_own_part(self, sibling: &Sibling) -> bool {
+        self.is_own(sibling.dot) && sibling.value.part().is_some()
     }
 }
 
+/// An add met a live value of another type under this key.
+pub(crate) struct NotACounter(pub(crate) Key);
+
 impl Keyspace<'_> {
-    /// Adds to `old`, which is a counter or nothing.
+    /// Adds to `old`, which is nothing, a counter, or a string that is a [whole number](whole_number).
     pub fn add(&mut self, key: &str, old: Option<Item>, amount: i128) -> Result<()> {
+        let restart = || Restart::on(old.as_ref().map(|old| old.value.bytes()).as_deref(), amount);
         let edit = match self.edit_of(key) {
             Edit::Nothing => Edit::Add(amount),
             Edit::Add(earlier) => Edit::Add(earlier + amount),
-            Edit::Set | Edit::Write | Edit::Absent(..) => Edit::Write,
+            Edit::Restart(earlier) => Edit::Restart(earlier.plus(amount)),
+            Edit::Set | Edit::Write | Edit::Elements(_) => Edit::Restart(restart()),
         };
-        let item = match old {
-            Some(Item { value: ShownValue::Counter(sum), life, kept }) => {
-                Item { value: ShownValue::Counter(sum + amount), life, kept }
-            }
-            _ => Item::new(ShownValue::Counter(amount), Life::UNLIMITED),
+        let sum = match old.as_ref().map(|old| &old.value) {
+            Some(ShownValue::Counter(sum)) => sum + amount,
+            _ => restart().sum(),
         };
-        self.draft(key, Some(item), edit)
+        self.draft(key, Some(Item { value: ShownValue::Counter(sum), life: Life::kept(old.as_ref()) }), edit)
     }
 }

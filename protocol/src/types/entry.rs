@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use super::address::Name;
 use super::expiry::Expiry;
-use super::value::{MinProtocol, Value};
+use super::meta::Meta;
+use super::value::{CollectionType, MinProtocol, Value};
 use crate::causality::Dot;
 
 /// A key: 1 to `Limits::key_bytes` bytes of UTF-8.
@@ -12,7 +14,7 @@ pub type Key = Arc<str>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub key: Key,
-    /// The new value; `None` for a delete or a touch.
+    /// The value of the new sibling, if there is one.
     pub value: Option<Value>,
     /// The siblings that the entry replaces. Their dots are enough: the op depends on everything that its writer held,
     /// so every replaced op was delivered before.
@@ -21,20 +23,61 @@ pub struct Entry {
     pub expiry: Expiry,
     /// The siblings that get `expiry`, unless they are gone or have a greater one.
     pub touches: Vec<Dot>,
+    pub meta: Option<Arc<Meta>>,
+    /// None twice.
+    pub elements: Vec<ElementEntry>,
+}
+
+/// What an op does to the record of one element.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElementEntry {
+    pub name: Name,
+    pub value: Option<Value>,
+    pub replaces: Vec<Dot>,
+    pub meta: Option<Arc<Meta>>,
 }
 
 impl Entry {
     /// Returns a write without an expiry, or a delete.
     pub fn new(key: Key, value: Option<Value>, replaces: Vec<Dot>) -> Self {
-        Self { key, value, replaces, expiry: Expiry::UNSET, touches: Vec::new() }
+        Self { key, value, replaces, expiry: Expiry::UNSET, touches: Vec::new(), meta: None, elements: Vec::new() }
     }
 
     /// Whether the entry changes only expiries.
     pub fn is_touch(&self) -> bool {
-        self.value.is_none() && self.expiry.is_set()
+        self.value.as_ref().is_none_or(Value::is_renewal) && self.expiry.is_set()
+    }
+
+    /// Whether the entry only removes.
+    pub fn is_delete(&self) -> bool {
+        self.value.as_ref().is_none_or(|value| *value == Value::Tombstone) && !self.expiry.is_set()
+    }
+
+    /// Returns the type of the collection that the entry writes or renews.
+    pub fn collection_type(&self) -> Option<CollectionType> {
+        self.value.as_ref()?.collection_type()
+    }
+
+    /// Whether the entry may change the sum of a counter.
+    pub(crate) fn may_change_sum(&self) -> bool {
+        self.is_add()
+            || self.is_delete()
+            || (!self.is_touch() && self.meta.as_ref().is_some_and(|it| !it.resets.is_empty()))
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
+        if self.meta.is_some() || !self.elements.is_empty() {
+            return MinProtocol::V4;
+        }
         self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol).max(self.expiry.min_protocol())
+    }
+
+    /// Returns the bytes of the entry's key, names and values, for limits of memory.
+    pub fn size(&self) -> usize {
+        let element = |it: &ElementEntry| {
+            let long_name = it.meta.as_ref().and_then(|meta| meta.name.as_ref()).map_or(0, |name| name.len());
+            size_of_val(it) + it.name.as_bytes().len() + long_name + it.value.as_ref().map_or(0, Value::size)
+        };
+        self.key.len() + self.value.as_ref().map_or(0, Value::size) + self.elements.iter().map(element).sum::<usize>()
     }
 }

@@ -8,10 +8,10 @@ pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
 
 /// An expired value stays in the store for its time to live again, within these limits: the *grace period*. A renewal
 /// that a partition delays for less than this still finds the value.
-const MIN_GRACE_MS: u64 = 60_000;
+pub(super) const MIN_GRACE_MS: u64 = 60_000;
 const MAX_GRACE_MS: u64 = 7 * DAY_MS;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 const NEVER: WallMs = WallMs(u64::MAX);
 
 /// The time to live in a request.
@@ -36,8 +36,30 @@ pub struct Expiry {
 /// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Removal {
+    /// Whether it is due by the [horizon](Horizon) of all members, and not of a majority.
+    pub waits_for_all: bool,
     pub writer: NodeId,
     pub at: WallMs,
+}
+
+/// The cluster times up to which a node has all ops of other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Horizon {
+    pub majority: WallMs,
+    /// Never so far behind `majority` that a removal waits for more than a day.
+    pub all: WallMs,
+}
+
+impl Horizon {
+    /// `all` is `None` if a member was never heard.
+    pub(crate) fn new(majority: WallMs, all: Option<WallMs>) -> Self {
+        let least = WallMs(majority.0.saturating_sub(DAY_MS - MIN_GRACE_MS));
+        Self { majority, all: all.map_or(least, |all| all.max(least)) }
+    }
+
+    pub(crate) fn of(self, waits_for_all: bool) -> WallMs {
+        if waits_for_all { self.all } else { self.majority }
+    }
 }
 
 impl Expiry {

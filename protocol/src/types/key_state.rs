@@ -1,11 +1,12 @@
-//! A key as a whole: what readers see of its siblings, when each expires, and what totals and indexes know of it. A key
-//! may hold siblings of several types.
+//! A key as a whole: which values its siblings form, what readers see of them, and what totals and indexes know of it. A
+//! key may hold values of several types.
 
 use super::expiry::{Expiry, Removal};
+use super::lifetime::Lifetime;
 use super::siblings::{Sibling, Siblings};
-use super::value::{DataType, MinProtocol, ShownValue, Value};
-use super::{counter, map};
-use crate::causality::WallMs;
+use super::value::{CollectionType, MinProtocol, ShownValue, Value};
+use super::{collection, counter, legacy};
+use crate::causality::{Dot, Hlc, WallMs};
 
 /// What totals and indexes need to know about a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,109 +16,172 @@ pub struct KeySummary {
     pub removal: Option<Removal>,
     /// Whether a value is [large](Value::large_bytes), or was not loaded.
     pub has_large_value: bool,
+    /// Whether the key needs protocol 4. A write must then know more than the dots that it replaces.
+    pub has_new_forms: bool,
+}
+
+/// The two ports differ in which strings are the [base](counter::base_of) of a counter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Port {
+    Http,
+    Redis,
+}
+
+/// One value of a key, which may have expired.
+pub(super) struct KeyValue<'a> {
+    /// `None` for a string, which may not be loaded.
+    pub(super) combined: Option<ShownValue>,
+    /// The siblings that form the value, in order of arrival.
+    pub(super) members: Vec<&'a Sibling>,
+    /// The newest of them that is no renewal.
+    pub(super) newest: &'a Sibling,
+    pub(super) life: Lifetime,
+}
+
+impl<'a> KeyValue<'a> {
+    pub(super) fn new(combined: Option<ShownValue>, members: Vec<&'a Sibling>, life: Lifetime) -> Option<Self> {
+        let newest = *members.iter().max_by_key(|it| (!it.value.is_renewal(), it.age()))?;
+        Some(Self { combined, members, newest, life })
+    }
+
+    pub(super) fn has(&self, sibling: &Sibling) -> bool {
+        self.members.iter().any(|member| member.dot == sibling.dot)
+    }
+
+    pub(super) fn is_live(&self, now: WallMs) -> bool {
+        self.life.expiry.is_live(now)
+    }
+
+    /// Returns the value of a counter, or of a string that is a whole number.
+    pub(super) fn number(&self) -> Option<i128> {
+        match &self.combined {
+            Some(ShownValue::Counter(sum)) => Some(*sum),
+            Some(_) => None,
+            None => self.newest.value.whole_number().map(Into::into),
+        }
+    }
+
+    /// Returns one sibling that stands for all members: with the dot of the newest, and the latest arrival.
+    pub(super) fn show(self) -> Option<Sibling<ShownValue>> {
+        let arrival = self.members.iter().filter(|it| !it.value.is_renewal()).map(|it| it.arrival).max().unwrap_or(0);
+        let value = self.combined.or_else(|| self.newest.value.show())?;
+        Some(Sibling { arrival, ..self.newest.with(value, self.life.expiry) })
+    }
 }
 
 impl Sibling {
-    /// Returns what clients see of a key that has no other sibling.
-    pub(super) fn show_alone(&self, now: WallMs) -> Option<ShownValue> {
-        self.value.show().filter(|_| self.expiry.is_live(now))
+    /// Orders siblings from the oldest to the newest, alike on every node.
+    pub(super) fn age(&self) -> (Hlc, Dot) {
+        (self.hlc, self.dot)
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        self.value.min_protocol().max(self.expiry.min_protocol())
+        let of_meta = if self.meta.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
+        self.value.min_protocol().max(self.expiry.min_protocol()).max(of_meta)
+    }
+
+    /// Returns how many bytes the sibling counts for limits of memory, besides its own size.
+    pub fn size(&self) -> usize {
+        self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
     }
 
     /// Passes on all that must be equal on every node, field by field. Nodes of different releases compare hashes of it.
     pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
         field(self.dot.to_string().as_bytes());
         field(&self.value.bytes());
-        match &self.value {
-            Value::Map(map) => map.fingerprint_stamps(field),
-            Value::String(_) | Value::Part(_) | Value::NotLoaded => {}
-        }
+        legacy::fingerprint(&self.value, field);
         if self.min_protocol() > MinProtocol::V1 {
-            let (is_part, Expiry { stamp, at, ttl_ms }) = (self.value.part().is_some(), self.expiry);
-            field([is_part.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
+            let (is_old_part, Expiry { stamp, at, ttl_ms }) = (matches!(self.value, Value::OldPart(_)), self.expiry);
+            field([is_old_part.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
+        }
+        if self.min_protocol() > MinProtocol::V3 {
+            self.meta().fingerprint(field);
         }
     }
 }
 
 impl Siblings {
-    /// Returns what clients see at the cluster time `now`.
-    pub fn show(&self, now: WallMs) -> Siblings<ShownValue> {
-        if let [only] = self.as_slice() {
-            return only.show_alone(now).map(|value| only.with(value, only.expiry).into()).unwrap_or_default();
+    /// Returns the sibling of a key that holds one string and nothing else, as most keys do.
+    pub(super) fn only_string(&self) -> Option<&Sibling> {
+        match self.as_slice() {
+            [only] if only.value.is_string() && self.tally.is_empty() => Some(only),
+            _ => None,
         }
-        let (mut shown, mut parts, mut maps) = (Vec::with_capacity(self.len()), Vec::new(), Vec::new());
-        for (sibling, expiry) in self.unexpired(now) {
-            match &sibling.value {
-                Value::String(_) | Value::NotLoaded => {
-                    shown.extend(sibling.value.show().map(|value| sibling.with(value, expiry)));
-                }
-                Value::Part(part) => parts.push(sibling.with(*part, expiry)),
-                Value::Map(map) => maps.push(sibling.with(map.clone(), expiry)),
-            }
-        }
-        shown.extend(counter::show(parts));
-        shown.extend(map::show(maps));
-        Siblings::new(shown)
     }
 
-    /// Returns the number of values, expired ones included. All parts of a counter are one value, and so are all maps.
-    pub fn value_count(&self) -> usize {
-        let (mut strings, mut counters, mut maps) = (0, 0, 0);
-        for sibling in self.iter() {
-            match sibling.value.data_type() {
-                DataType::String => strings += 1,
-                DataType::Counter => counters = 1,
-                DataType::Map => maps = 1,
-            }
+    /// Returns the values of the key. Only old forms depend on `now`: those that have expired are left out.
+    pub(super) fn values(&self, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
+        let mut values = Vec::with_capacity(1);
+        if self.has_new_forms() {
+            values.extend(counter::values(self, port).into_iter().flatten());
+            values.extend(CollectionType::ALL.into_iter().filter_map(|kind| collection::value(self, kind)));
+        } else {
+            values.extend(legacy::values(self, now).into_iter().flatten());
         }
-        strings + counters + maps
+        let has_counter = values.iter().any(|value| matches!(value.combined, Some(ShownValue::Counter(_))));
+        let base = counter::base_of(self, port).filter(|_| has_counter).map(|base| base.dot);
+        let strings = self.iter().filter(|it| it.value.is_string() && Some(it.dot) != base);
+        let alone = strings.filter(|it| port == Port::Redis || !has_counter || !self.is_continued(it));
+        values.extend(alone.filter_map(|it| KeyValue::new(None, vec![it], Lifetime::of_plain(it))));
+        values
+    }
+
+    /// Returns what the Redis port shows: the newest value, and nothing if that has expired.
+    pub(super) fn newest_value(&self, now: WallMs) -> Option<KeyValue<'_>> {
+        let newest = self.values(Port::Redis, now).into_iter().max_by_key(|value| value.newest.age());
+        newest.filter(|value| value.is_live(now))
+    }
+
+    /// Iterates over the values that HTTP shows.
+    pub(super) fn live_values(&self, now: WallMs) -> impl Iterator<Item = KeyValue<'_>> {
+        self.values(Port::Http, now).into_iter().filter(move |value| value.is_live(now))
+    }
+
+    /// Returns what HTTP shows at the cluster time `now`.
+    pub fn show(&self, now: WallMs) -> Siblings<ShownValue> {
+        if let Some(only) = self.only_string() {
+            let value = only.value.show().filter(|_| only.expiry.is_live(now));
+            return value.map(|value| only.with(value, only.expiry).into()).unwrap_or_default();
+        }
+        Siblings::new(self.live_values(now).filter_map(KeyValue::show).collect())
+    }
+
+    /// Returns the sum that HTTP shows, if the key has a counter.
+    pub(crate) fn sum(&self, now: WallMs) -> Option<i128> {
+        self.parts().next()?;
+        self.live_values(now).filter(|value| value.combined.is_some()).find_map(|value| value.number())
+    }
+
+    /// Returns the number of values, expired ones included. A counter is one value, and so is a collection.
+    pub fn value_count(&self) -> usize {
+        if self.has_new_forms() { self.values(Port::Http, WallMs(0)).len() } else { legacy::value_count(self) }
+    }
+
+    /// Iterates over the siblings that a delete would take. It leaves a tombstone in place of a tombstone.
+    pub fn deletable(&self) -> impl Iterator<Item = Dot> {
+        self.iter().filter(|sibling| sibling.value != Value::Tombstone).map(|sibling| sibling.dot)
     }
 
     pub fn summary(&self) -> KeySummary {
-        // A part that inherits its expiry is removed with the part that has it.
-        let due = |it: &Sibling| Some((self.expiry_of(it, Expiry::UNSET).removable_at()?, it.dot.origin.node));
         KeySummary {
             values: self.value_count(),
-            removal: self.iter().filter_map(due).min().map(|(at, writer)| Removal { writer, at }),
+            removal: self.removal(),
             has_large_value: self.iter().any(|it| it.value.large_bytes().is_some() || !it.value.is_loaded()),
+            has_new_forms: self.has_new_forms(),
         }
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        self.iter().map(Sibling::min_protocol).max().unwrap_or_default()
+        let of_siblings = || self.iter().map(Sibling::min_protocol).max().unwrap_or_default();
+        if self.tally.is_empty() { of_siblings() } else { MinProtocol::V4 }
+    }
+
+    pub(super) fn has_new_forms(&self) -> bool {
+        self.min_protocol() == MinProtocol::V4
     }
 
     /// Whether all values [are loaded](Value::NotLoaded).
     pub fn is_loaded(&self) -> bool {
         self.iter().all(|sibling| sibling.value.is_loaded())
-    }
-
-    /// Returns the greatest expiry of the values that are live at `now`.
-    pub(super) fn newest_expiry(&self, now: WallMs) -> Expiry {
-        let values = self.unexpired(now).filter(|(sibling, _)| !sibling.value.has_only_marks());
-        values.map(|(_, expiry)| expiry).max().unwrap_or(Expiry::UNSET)
-    }
-
-    /// Iterates over the siblings that are live at `now`, each with the expiry that holds for it.
-    pub(super) fn unexpired(&self, now: WallMs) -> impl Iterator<Item = (&Sibling, Expiry)> {
-        self.with_expiries().filter(move |(_, expiry)| expiry.is_live(now))
-    }
-
-    /// Iterates over the siblings, each with the expiry that holds for it.
-    pub(super) fn with_expiries(&self) -> impl Iterator<Item = (&Sibling, Expiry)> {
-        let inherited = counter::inherited_expiry(self);
-        self.iter().map(move |sibling| (sibling, self.expiry_of(sibling, inherited)))
-    }
-
-    /// `inherited` holds for the parts that have no expiry.
-    fn expiry_of(&self, sibling: &Sibling, inherited: Expiry) -> Expiry {
-        match sibling.value.data_type() {
-            DataType::Counter if !sibling.expiry.is_set() => inherited,
-            DataType::String | DataType::Counter => sibling.expiry,
-            DataType::Map => map::expiry_of(sibling, self),
-        }
     }
 }

@@ -6,15 +6,19 @@
 use std::collections::BTreeMap;
 
 use super::change::{Change, Life};
-use super::counter::Add;
+use super::collection::draft::ElementChanges;
+use super::counter::{Add, Restart};
 use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
+use super::records::{KeyStates, Unreadable};
 use super::siblings::Siblings;
 use super::value::{ShownValue, Value};
-use crate::causality::{Dot, Hlc, WallMs};
+use crate::causality::{Dot, WallMs};
 
 /// A keyspace is full when it has changed so many keys. Other writes wait while its op is staged.
 const FULL_KEYS: usize = 1_024;
+/// Or when it has deleted collections with so many records.
+const FULL_RECORDS: u64 = 4_096;
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
@@ -28,11 +32,16 @@ pub enum KeyspaceError {
     Unreadable(String),
 }
 
+impl From<Unreadable> for KeyspaceError {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::Unreadable(why)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     KeyBytes,
     ValueBytes,
-    MapBytes,
     OpKeys,
     OpBytes,
 }
@@ -40,7 +49,7 @@ pub enum Limit {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyspaceLimits {
     pub key_bytes: usize,
-    /// Bytes of a string, or of a whole map.
+    /// Bytes of a string, and of the name or the value of an element.
     pub value_bytes: usize,
     pub op_keys: usize,
     pub op_bytes: usize,
@@ -51,20 +60,12 @@ pub struct KeyspaceLimits {
 pub struct Item {
     pub value: ShownValue,
     pub life: Life,
-    /// See [`Life::kept`]. For a stored key, this is the newest expiry of all live siblings.
-    pub(super) kept: Life,
-}
-
-impl Item {
-    pub(super) fn new(value: ShownValue, life: Life) -> Self {
-        Self { value, life, kept: life }
-    }
 }
 
 impl Life {
     /// Returns the life of a value that is written in place of `item`, and keeps its life.
     pub fn kept(item: Option<&Item>) -> Self {
-        item.map_or(Self::UNLIMITED, |item| item.kept)
+        item.map_or(Self::UNLIMITED, |item| item.life)
     }
 }
 
@@ -77,35 +78,35 @@ struct Draft {
 }
 
 /// What commands did to a key, besides changing its life.
-#[derive(Clone)]
 pub(super) enum Edit {
     Nothing,
     Add(i128),
+    Restart(Restart),
     /// A write of a string, which may turn out to be a renewal.
     Set,
+    /// Any other write of a string, or a delete.
     Write,
-    /// The key has no value for readers, but must store this one for a while.
-    Absent(Value, Ttl),
+    Elements(ElementChanges),
 }
 
-/// The live siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
+/// The siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
 pub type KeyVersion = Vec<(Dot, Expiry)>;
 
 pub struct Keyspace<'a> {
-    read: &'a dyn Fn(&str) -> Result<Siblings>,
-    limits: KeyspaceLimits,
+    pub(super) records: &'a dyn KeyStates,
+    pub(super) limits: KeyspaceLimits,
     now: WallMs,
-    pub(super) hlc: Hlc,
     drafts: BTreeMap<Key, Draft>,
     /// The size of the op that the drafts will become.
     bytes: usize,
+    /// How many records of elements the deleted keys have.
+    deleted_records: u64,
 }
 
 impl<'a> Keyspace<'a> {
-    /// `read` returns the siblings of a key with all their values. `now` is cluster time, and `hlc` the clock reading of
-    /// the next op.
-    pub fn new(read: &'a dyn Fn(&str) -> Result<Siblings>, limits: KeyspaceLimits, now: WallMs, hlc: Hlc) -> Self {
-        Self { read, limits, now, hlc, drafts: BTreeMap::new(), bytes: 0 }
+    /// `records` returns keys with all their values. `now` is cluster time.
+    pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
+        Self { records, limits, now, drafts: BTreeMap::new(), bytes: 0, deleted_records: 0 }
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -119,28 +120,34 @@ impl<'a> Keyspace<'a> {
 
     /// Whether further commands should go into the next op.
     pub fn is_full(&self) -> bool {
-        self.drafts.len() >= FULL_KEYS.min(self.limits.op_keys) || self.bytes > self.limits.op_bytes / 4
+        self.drafts.len() >= FULL_KEYS.min(self.limits.op_keys)
+            || self.bytes > self.limits.op_bytes / 4
+            || self.deleted_records >= FULL_RECORDS
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Item>> {
         match self.drafts.get(key) {
             Some(draft) => Ok(draft.item.clone()),
-            None => Ok(self.item_of(&self.stored(key)?)),
+            None => self.item_of(key, &self.stored(key)?),
         }
     }
 
     /// Returns the siblings that a key had before the transaction.
     pub(super) fn stored(&self, key: &str) -> Result<Siblings> {
-        (self.read)(key)
+        Ok(self.records.siblings(key)?)
     }
 
     /// Returns what commands see of a key that is not changed.
-    pub fn item_of(&self, siblings: &Siblings) -> Option<Item> {
-        if let [only] = siblings.as_slice() {
-            return only.show_alone(self.now).map(|value| Item::new(value, Life::Until(only.expiry)));
+    pub fn item_of(&self, key: &str, siblings: &Siblings) -> Result<Option<Item>> {
+        if let Some(only) = siblings.only_string() {
+            let value = only.value.show().filter(|_| only.expiry.is_live(self.now));
+            return Ok(value.map(|value| Item { value, life: Life::Until(only.expiry) }));
         }
-        let kept = Life::Until(siblings.newest_expiry(self.now));
-        siblings.show(self.now).newest().map(|it| Item { value: it.value.clone(), life: Life::Until(it.expiry), kept })
+        let Some(newest) = siblings.newest_value(self.now) else { return Ok(None) };
+        Ok(match newest.combined.or_else(|| newest.newest.value.show()) {
+            Some(ShownValue::Collection(collection)) if collection.is_empty(key, self.records)? => None,
+            value => value.map(|value| Item { value, life: Life::Until(newest.life.expiry) }),
+        })
     }
 
     /// Returns `None` if this transaction has written the key. All keys without a value have the same version.
@@ -148,30 +155,41 @@ impl<'a> Keyspace<'a> {
         if self.get(key)?.is_none() {
             return Ok(Some(KeyVersion::new()));
         }
-        let mut version: KeyVersion = self.stored(key)?.unexpired(self.now).map(|(it, end)| (it.dot, end)).collect();
+        let stored = self.stored(key)?;
+        let members = stored.live_values(self.now).flat_map(|value| value.members);
+        let mut version: KeyVersion = members.map(|it| (it.dot, it.expiry)).collect();
         version.sort_unstable();
         Ok((!self.drafts.contains_key(key)).then_some(version))
     }
 
-    /// Writes the item of another key.
-    pub fn put(&mut self, key: &str, Item { value, life, .. }: Item) -> Result<()> {
-        let value = match value {
+    /// Writes the value and the life of one key to another. Does nothing if the first has no value.
+    pub fn copy(&mut self, from: &str, to: &str) -> Result<()> {
+        let Some(Item { value, life }) = self.get(from)? else { return Ok(()) };
+        let ShownValue::Collection(collection) = value else {
             // If two nodes copied a counter as such, it would count twice.
-            ShownValue::Counter(_) => ShownValue::String(value.bytes()[..].into()),
-            ShownValue::String(_) | ShownValue::Map(_) => value,
+            let string = ShownValue::String(value.bytes()[..].into());
+            return self.draft(to, Some(Item { value: string, life }), Edit::Write);
         };
-        self.draft(key, Some(Item::new(value, life)), Edit::Write)
+        let elements = self.elements_to_write(from, collection.kind)?;
+        self.delete_stored(to)?;
+        for element in elements {
+            self.put_element(to, collection.kind, &element.name, &element.value)?;
+        }
+        self.drafts.get_mut(to).and_then(|draft| draft.item.as_mut()).into_iter().for_each(|item| item.life = life);
+        Ok(())
     }
 
     /// Gives the key's present value another life.
     pub fn renew(&mut self, key: &str, value: ShownValue, ttl: Ttl) -> Result<()> {
-        self.draft(key, Some(Item::new(value, Life::For(ttl))), self.edit_of(key).clone())
+        let edit = self.take_edit(key);
+        self.draft(key, Some(Item { value, life: Life::For(ttl) }), edit)
     }
 
     /// Returns whether the key had a value. Expired siblings are deleted too, because another node may have renewed them.
     pub fn delete(&mut self, key: &str) -> Result<bool> {
-        let had_value = self.get(key)?.is_some();
-        if had_value || !self.stored(key)?.is_empty() {
+        let (had_value, stored) = (self.get(key)?.is_some(), self.stored(key)?);
+        if had_value || stored.deletable().next().is_some() {
+            self.deleted_records += stored.tally.records();
             self.delete_stored(key)?;
         }
         Ok(had_value)
@@ -185,7 +203,7 @@ impl<'a> Keyspace<'a> {
     pub fn check(&self, limit: Limit, amount: usize) -> Result<()> {
         let most = match limit {
             Limit::KeyBytes => self.limits.key_bytes,
-            Limit::ValueBytes | Limit::MapBytes => self.limits.value_bytes,
+            Limit::ValueBytes => self.limits.value_bytes,
             Limit::OpKeys => self.limits.op_keys,
             Limit::OpBytes => self.limits.op_bytes,
         };
@@ -196,25 +214,25 @@ impl<'a> Keyspace<'a> {
         self.drafts.get(key).map_or(&Edit::Nothing, |draft| &draft.edit)
     }
 
-    /// Forgets the draft of a key, and returns whether it had one.
-    pub(super) fn drop_draft(&mut self, key: &str) -> bool {
-        self.drafts.remove(key).inspect(|draft| self.bytes -= draft.bytes).is_some()
+    /// Takes the edit out of a key's draft. The caller must write the draft again.
+    pub(super) fn take_edit(&mut self, key: &str) -> Edit {
+        self.drafts.get_mut(key).map_or(Edit::Nothing, |draft| std::mem::replace(&mut draft.edit, Edit::Nothing))
     }
 
     pub(super) fn draft(&mut self, key: &str, item: Option<Item>, edit: Edit) -> Result<()> {
         if key.is_empty() {
             return Err(KeyspaceError::EmptyKey);
         }
-        let written = match (&edit, &item) {
-            (Edit::Absent(value, _), _) => Some(value.stored_bytes()),
-            (Edit::Nothing, Some(_)) => Some(0),
-            (_, item) => item.as_ref().map(|item| Value::from(item.value.clone()).stored_bytes()),
-        };
         // A longer key may have come from another node, and can be deleted.
-        if written.is_some() {
+        if item.is_some() {
             self.check(Limit::KeyBytes, key.len())?;
         }
-        let draft = Draft { item, edit, bytes: key.len() + written.unwrap_or(0) };
+        let written = match (&edit, &item) {
+            (Edit::Elements(changes), _) => changes.bytes,
+            (Edit::Nothing, _) | (_, None) => 0,
+            (_, Some(item)) => item.value.size(),
+        };
+        let draft = Draft { item, edit, bytes: key.len() + written };
         self.bytes += draft.bytes;
         self.bytes -= self.drafts.insert(key.into(), draft).map_or(0, |earlier| earlier.bytes);
         self.check(Limit::OpKeys, self.drafts.len())?;
@@ -232,21 +250,27 @@ impl<'a> Keyspace<'a> {
 
     fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
         let add = |amount, ttl| Change::Add(Add { amount, ttl, replaces_others: true });
-        Ok(match (edit, item.map(|item| (Value::from(item.value), item.life))) {
-            (Edit::Absent(value, ttl), _) => Change::Set(value, Life::For(ttl)),
+        Ok(match (edit, item) {
+            (Edit::Elements(changes), item) => Change::Elements(changes.into(), item.map(|item| item.life)),
             (_, None) => Change::Delete,
-            (Edit::Nothing, Some((_, Life::For(ttl)))) => Change::Touch(ttl),
-            (Edit::Add(amount), Some((_, Life::For(ttl)))) => add(amount, Some(ttl)),
-            (Edit::Add(amount), Some((_, Life::Until(_)))) => add(amount, None),
+            (Edit::Nothing, Some(Item { life: Life::For(ttl), .. })) => Change::Touch(ttl),
+            (Edit::Add(amount), Some(Item { life: Life::For(ttl), .. })) => add(amount, Some(ttl)),
+            (Edit::Add(amount), Some(_)) => add(amount, None),
+            (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.life),
             // Many session stores renew like this with every page. A write would undo a log-out on another node.
-            (Edit::Set, Some((value, Life::For(ttl @ Ttl::Millis(_))))) if self.holds_only(key, &value)? => {
+            (Edit::Set, Some(Item { value, life: Life::For(ttl @ Ttl::Millis(_)) }))
+                if self.holds_only(key, &value)? =>
+            {
                 Change::Touch(ttl)
             }
-            (Edit::Nothing | Edit::Set | Edit::Write, Some((value, life))) => Change::Set(value, life),
+            (_, Some(Item { value: ShownValue::String(string), life })) => Change::Set(Value::String(string), life),
+            (_, Some(_)) => unreachable!("commands write only strings whole"),
         })
     }
 
-    fn holds_only(&self, key: &str, value: &Value) -> Result<bool> {
-        Ok(self.stored(key)?.unexpired(self.now).map(|(sibling, _)| &sibling.value).eq([value]))
+    fn holds_only(&self, key: &str, string: &ShownValue) -> Result<bool> {
+        let stored = self.stored(key)?;
+        let is_shown = self.item_of(key, &stored)?.is_some_and(|item| item.value == *string);
+        Ok(is_shown && (stored.len() == 1 || stored.live_values(self.now).count() == 1))
     }
 }

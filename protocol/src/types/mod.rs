@@ -1,43 +1,62 @@
 //! Data types: what a key stores, what readers see of it, and the entries that a change becomes.
 //!
 //! ```text
-//! commands ──Keyspace──▶ Change ──NextOp──▶ Entry ──apply──▶ Siblings<Value> ──show──▶ Siblings<ShownValue>
-//!                        (a request)        (in an op)       (in the store)            (in an answer)
+//! commands ──Keyspace──▶ Change ──Rewrite──▶ Entry ──apply──▶ Siblings<Value> ──show──▶ Siblings<ShownValue>
+//!                        (a request)         (in an op)       (in the store)            (in an answer)
 //! ```
 //!
-//! [`Siblings`] works with dots alone, and applying an [`Entry`] depends neither on a type nor on a clock. So nodes with
-//! the same ops store the same siblings. All meaning is in the two ends, and each type has it in one file:
+//! A *record* holds the [`Siblings`] of a key or of an element. Records work with dots alone, and applying an [`Entry`]
+//! depends neither on a type nor on a clock. So nodes with the same ops store the same siblings. All meaning is in the two
+//! ends:
 //!
 //! | type | stored | shown |
 //! |---|---|---|
 //! | [`string`] | a sibling for each concurrent write | each sibling |
-//! | [`counter`] | a *part* for each origin that added | the sum |
-//! | [`map`] | a whole map for each concurrent write | the merge, field by field |
+//! | [`counter`] | a *part* for each origin that added | the sum, less the [`resets`] |
+//! | [`collection`] | a *head* for each concurrent write, and a record for each element | the elements |
 //!
-//! [`value`] lists the types, and [`key_state`] passes each sibling to its type. Their matches have no wildcard, so the
-//! compiler names what a new type lacks.
+//! [`key_state`] sorts the siblings of a key into values, [`lifetime`] gives each one end, and [`cleanup`] says when it may be
+//! removed. [`rewrite`] makes entries. [`legacy`] has the forms of release 0.2.0.
 
+mod address;
 mod change;
+mod cleanup;
+mod collection;
 pub(crate) mod counter;
 mod entry;
 mod expiry;
 mod key_state;
 mod keyspace;
-mod map;
+mod legacy;
+mod lifetime;
+mod meta;
+mod records;
+mod resets;
+mod rewrite;
 mod siblings;
 mod string;
-#[cfg(test)]
-mod tests;
+mod tally;
 mod value;
 
+pub use address::{Address, Name, NameRange};
+pub(crate) use change::NextOp;
 pub use change::{Change, Life};
-pub(crate) use change::{NextOp, remove_expired};
-pub use counter::Add;
-pub use entry::{Entry, Key};
-pub use expiry::{Expiry, MAX_TTL_MS, Removal, Ttl};
+pub use cleanup::DueGarbage;
+pub use collection::draft::ElementChanges;
+pub(crate) use collection::write::RemovalBudget;
+pub use collection::{Collection, Element};
+pub use counter::{Add, Part, Restart, whole_number};
+pub use entry::{ElementEntry, Entry, Key};
+pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
 pub use key_state::KeySummary;
 pub use keyspace::{Item, KeyVersion, Keyspace, KeyspaceError, KeyspaceLimits, Limit};
-pub use map::{Field, MARK_TTL_MS, Map};
+pub use legacy::{Field, MARK_TTL_MS, Map};
+pub use meta::Meta;
+pub(crate) use records::join;
+pub use records::{ElementRecords, KeyStates, Unreadable};
+pub use resets::Reset;
+pub(crate) use rewrite::{ChangeError, EntryWriter, PreparedEntry};
 pub use siblings::{Sibling, Siblings};
 pub use string::ByteString;
-pub use value::{DataType, MinProtocol, ShownValue, Value};
+pub use tally::{RecordClass, RecordGroup, Tally};
+pub use value::{CollectionType, DataType, MinProtocol, ShownValue, Value};

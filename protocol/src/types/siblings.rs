@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use super::entry::Entry;
 use super::expiry::Expiry;
+use super::meta::Meta;
+use super::tally::{RecordClass, Tally};
 use super::value::Value;
 use crate::causality::{Dot, Hlc};
 
@@ -23,46 +25,40 @@ pub struct Sibling<V = Value> {
     pub arrival: u64,
     pub value: V,
     pub expiry: Expiry,
+    pub meta: Option<Arc<Meta>>,
 }
 
 impl Sibling {
     /// Returns a sibling without an expiry.
     pub fn new(dot: Dot, hlc: Hlc, arrival: u64, value: Value) -> Self {
-        Self { dot, hlc, arrival, value, expiry: Expiry::UNSET }
+        Self { dot, hlc, arrival, value, expiry: Expiry::UNSET, meta: None }
     }
 }
 
 impl<V> Sibling<V> {
     /// Returns a sibling of the same op, with another value and expiry.
     pub fn with<W>(&self, value: W, expiry: Expiry) -> Sibling<W> {
-        Sibling { dot: self.dot, hlc: self.hlc, arrival: self.arrival, value, expiry }
-    }
-
-    /// Returns one sibling that stands for several, which are in order of arrival. It has the dot of the newest, the
-    /// latest arrival and the latest end. `finish` gets the merge of all values.
-    pub(super) fn combine<W>(all: Vec<Self>, merge: fn(V, V) -> V, finish: fn(V) -> Option<W>) -> Option<Sibling<W>> {
-        let Self { dot, hlc, arrival, value, expiry } = all.into_iter().reduce(|earlier, later| {
-            let (hlc, dot) = (earlier.hlc, earlier.dot).max((later.hlc, later.dot));
-            let (value, expiry) = (merge(earlier.value, later.value), earlier.expiry.last_to_end(later.expiry));
-            Self { dot, hlc, arrival: later.arrival, value, expiry }
-        })?;
-        Some(Sibling { dot, hlc, arrival, value: finish(value)?, expiry })
+        Sibling { dot: self.dot, hlc: self.hlc, arrival: self.arrival, value, expiry, meta: self.meta.clone() }
     }
 }
 
-/// All values of one key, in order of arrival, the latest last. Empty: the key does not exist. Cheap to clone.
+/// All siblings of one record, in order of arrival, the latest last. Empty: the record does not exist. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Siblings<V = Value>(Option<Arc<[Sibling<V>]>>);
+pub struct Siblings<V = Value> {
+    all: Option<Arc<[Sibling<V>]>>,
+    /// The elements of a key. Like the order of arrival, it is not replicated.
+    pub tally: Tally,
+}
 
 impl<V> Default for Siblings<V> {
     fn default() -> Self {
-        Self(None)
+        Self { all: None, tally: Tally::default() }
     }
 }
 
 impl<V> From<Sibling<V>> for Siblings<V> {
     fn from(only: Sibling<V>) -> Self {
-        Self(Some(Arc::new([only])))
+        Self { all: Some(Arc::new([only])), tally: Tally::default() }
     }
 }
 
@@ -70,15 +66,16 @@ impl<V> Siblings<V> {
     /// Sorts the siblings by arrival.
     pub fn new(mut siblings: Vec<Sibling<V>>) -> Self {
         siblings.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
-        Self::of_sorted(siblings)
+        Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default() }
     }
 
-    fn of_sorted(siblings: Vec<Sibling<V>>) -> Self {
-        Self((!siblings.is_empty()).then(|| siblings.into()))
+    /// Returns the same record with other forms of its siblings.
+    pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
+        Self { tally: self.tally.clone(), ..Self::new(siblings) }
     }
 
     pub fn as_slice(&self) -> &[Sibling<V>] {
-        self.0.as_deref().unwrap_or_default()
+        self.all.as_deref().unwrap_or_default()
     }
 
     /// Iterates in order of arrival, the latest last.
@@ -99,9 +96,9 @@ impl<V> Siblings<V> {
         self.as_slice().len()
     }
 
-    /// Whether the key does not exist.
+    /// Whether the record does not exist.
     pub fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.all.is_none()
     }
 
     /// Returns the sibling that arrived last on this node. A plain read shows it.
@@ -121,19 +118,35 @@ impl Siblings {
     pub fn arrived(&mut self, dot: Dot, arrival: u64) {
         let mut all = self.as_slice().to_vec();
         all.iter_mut().filter(|sibling| sibling.dot == dot).for_each(|sibling| sibling.arrival = arrival);
-        *self = Self::new(all);
+        *self = self.with(all);
     }
 
-    /// Applies one entry of the op `dot`: drops the siblings that it replaces, renews those that it touches, and adds
-    /// its value if it has one.
-    pub fn apply(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry) {
-        let mut kept: Vec<_> = self.iter().filter(|sibling| !entry.replaces.contains(&sibling.dot)).cloned().collect();
-        for sibling in kept.iter_mut().filter(|sibling| entry.touches.contains(&sibling.dot)) {
-            sibling.expiry = sibling.expiry.max(entry.expiry);
+    /// Applies one entry of the op `dot` to the record of its key, and to those of its elements, which are in its order.
+    pub fn apply_entry(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry, elements: &mut [Self]) {
+        for (element, record) in entry.elements.iter().zip(elements) {
+            let (before, meta) = (RecordClass::of(&element.name, record), element.meta.clone());
+            let added = element.value.clone().map(|value| Sibling { meta, ..Sibling::new(dot, hlc, arrival, value) });
+            record.replace(&element.replaces, added, |_| {});
+            self.tally.change(element.name.kind(), before, RecordClass::of(&element.name, record));
         }
-        *self = match entry.value.clone().map(|value| Sibling { dot, hlc, arrival, value, expiry: entry.expiry }) {
-            Some(added) => Self(Some(kept.into_iter().chain([added]).collect())),
-            None => Self::of_sorted(kept),
+        let (expiry, meta) = (entry.expiry, entry.meta.clone());
+        let added = entry.value.clone().map(|value| Sibling { dot, hlc, arrival, value, expiry, meta });
+        self.replace(&entry.replaces, added, |sibling| {
+            if entry.touches.contains(&sibling.dot) {
+                sibling.expiry = sibling.expiry.max(entry.expiry);
+            }
+        });
+        if self.is_empty() {
+            self.tally = Tally::default();
+        }
+    }
+
+    fn replace(&mut self, replaces: &[Dot], added: Option<Sibling>, renew: impl Fn(&mut Sibling)) {
+        let mut kept: Vec<_> = self.iter().filter(|sibling| !replaces.contains(&sibling.dot)).cloned().collect();
+        kept.iter_mut().for_each(renew);
+        self.all = match added {
+            Some(added) => Some(kept.into_iter().chain([added]).collect()),
+            None => (!kept.is_empty()).then(|| kept.into()),
         };
     }
 }

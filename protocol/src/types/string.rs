@@ -63,7 +63,7 @@ impl Item {
     pub fn is_string(&self) -> bool {
         match self.value.data_type() {
             DataType::String | DataType::Counter => true,
-            DataType::Map => false,
+            DataType::Collection(_) => false,
         }
     }
 }
@@ -82,14 +82,14 @@ impl Keyspace<'_> {
         let is_first_value = match self.edit_of(key) {
             Edit::Nothing => true,
             Edit::Set => self.get(key)?.is_some_and(|item| item.value == value),
-            Edit::Add(_) | Edit::Write | Edit::Absent(..) => false,
+            Edit::Add(_) | Edit::Restart(_) | Edit::Write | Edit::Elements(_) => false,
         };
-        self.draft(key, Some(Item::new(value, life)), if is_first_value { Edit::Set } else { Edit::Write })
+        self.draft(key, Some(Item { value, life }), if is_first_value { Edit::Set } else { Edit::Write })
     }
 
     /// Writes a string in place of `old`, and keeps the life.
     pub fn update(&mut self, key: &str, old: Option<&Item>, bytes: &[u8]) -> Result<()> {
         self.check(Limit::ValueBytes, bytes.len())?;
-        self.draft(key, Some(Item::new(ShownValue::String(bytes.into()), Life::kept(old))), Edit::Write)
+        self.draft(key, Some(Item { value: ShownValue::String(bytes.into()), life: Life::kept(old) }), Edit::Write)
     }
 }

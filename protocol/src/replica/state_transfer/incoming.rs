@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
 use crate::replica::{Checkpoint, InstalledState, Op, Totals};
-use crate::types::{Entry, Key, Siblings};
+use crate::types::{Address, Entry, Key, Siblings};
 
 /// A peer's state that is to be merged into this node's, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub struct IncomingState {
     /// The highest clock reading of the peer's siblings.
     peer_hlc: Hlc,
     through: KeyProgress,
+    /// The last merged key. It is complete when its elements are counted.
+    open: Option<(Key, Siblings)>,
     /// The position up to which this node's log is applied.
     position: u64,
 }
@@ -55,7 +57,7 @@ pub struct IncomingState {
 #[derive(Debug, PartialEq, Eq)]
 enum KeyProgress {
     Nothing,
-    Key(Box<str>),
+    Record(Address),
     All,
 }
 
@@ -75,6 +77,7 @@ impl IncomingState {
             totals: Totals::default(),
             peer_hlc: Hlc(0),
             through: KeyProgress::Nothing,
+            open: None,
             position,
         }
     }
@@ -93,10 +96,10 @@ impl IncomingState {
         Ok(Self { position: 0, ..incoming })
     }
 
-    /// Returns the key after which the next chunk begins.
-    pub fn through(&self) -> Option<&str> {
+    /// Returns the record after which the next chunk begins.
+    pub fn through(&self) -> Option<&Address> {
         match &self.through {
-            KeyProgress::Key(key) => Some(key),
+            KeyProgress::Record(address) => Some(address),
             KeyProgress::Nothing | KeyProgress::All => None,
         }
     }
@@ -111,31 +114,31 @@ impl IncomingState {
     }
 
     /// Checks that the peer's next chunk may have these keys and end at `through` (`None`: at the end of the state).
-    pub fn check(&self, keys: &[(Key, Siblings)], through: Option<&str>) -> Result<(), InvalidState> {
+    pub fn check(&self, keys: &[(Address, Siblings)], through: Option<&Address>) -> Result<(), InvalidState> {
         if self.through == KeyProgress::All {
             return Err(InvalidState::AfterEnd);
         }
-        let (first, last) = (keys.first().map(|(key, _)| &**key), keys.last().map(|(key, _)| &**key));
+        let (first, last) = (keys.first().map(|(address, _)| address), keys.last().map(|(address, _)| address));
         let is_in_order = keys.is_sorted_by(|(left, _), (right, _)| left < right)
             && (self.through().is_none() || first.is_none_or(|first| self.through() < Some(first)))
             && through.is_none_or(|through| last <= Some(through) && self.through() <= Some(through));
         if !is_in_order {
             return Err(InvalidState::OutOfOrder);
         }
-        if keys.iter().any(|(key, siblings)| key.is_empty() || siblings.is_empty()) {
+        if keys.iter().any(|(address, siblings)| address.key.is_empty() || siblings.is_empty()) {
             return Err(InvalidState::EmptyKey);
         }
         Ok(())
     }
 
-    /// Merges one chunk: this node's keys and the peer's, both in order. Calls `emit` for each key that has siblings
-    /// afterwards.
+    /// Merges one chunk: this node's records and the peer's, both in order. Calls `emit` for each record that has siblings
+    /// afterwards; for a key after its elements, which may be in a later chunk.
     pub fn merge<E>(
         &mut self,
-        own: impl Iterator<Item = Result<(Key, Siblings), E>>,
-        theirs: Vec<(Key, Siblings)>,
-        through: Option<&str>,
-        mut emit: impl FnMut(Key, Siblings) -> Result<(), E>,
+        own: impl Iterator<Item = Result<(Address, Siblings), E>>,
+        theirs: Vec<(Address, Siblings)>,
+        through: Option<&Address>,
+        mut emit: impl FnMut(Address, Siblings) -> Result<(), E>,
     ) -> Result<(), E> {
         let none = Siblings::default();
         let (mut own, mut theirs) = (own.peekable(), theirs.into_iter().peekable());
@@ -145,16 +148,31 @@ impl IncomingState {
             let (mine, other) = (mine.as_ref(), other.as_ref());
             let merged =
                 self.merge.merge(mine.map_or(&none, |(_, own)| own), other.map_or(&none, |(_, theirs)| theirs));
-            let Some((key, _)) = mine.or(other) else { break };
+            let Some((address, _)) = mine.or(other) else { break };
             let peer_hlc = other.into_iter().flat_map(|(_, siblings)| siblings.iter().map(|sibling| sibling.hlc)).max();
             self.peer_hlc = self.peer_hlc.max(peer_hlc.unwrap_or(Hlc(0)));
-            self.totals.add(merged.value_count());
-            if !merged.is_empty() {
-                emit(key.clone(), merged)?;
+            match (&address.element, &mut self.open) {
+                _ if merged.is_empty() => {}
+                (None, _) => {
+                    self.close_key(&mut emit)?;
+                    self.open = Some((address.key.clone(), merged));
+                }
+                (Some(name), Some((key, siblings))) if *key == address.key => {
+                    siblings.tally.add(name, &merged);
+                    emit(address.clone(), merged)?;
+                }
+                // No valid state has an element without its key.
+                (Some(_), _) => {}
             }
         }
-        self.through = through.map_or(KeyProgress::All, |through| KeyProgress::Key(through.into()));
-        Ok(())
+        self.through = through.map_or(KeyProgress::All, |through| KeyProgress::Record(through.clone()));
+        if through.is_none() { self.close_key(&mut emit) } else { Ok(()) }
+    }
+
+    fn close_key<E>(&mut self, emit: &mut impl FnMut(Address, Siblings) -> Result<(), E>) -> Result<(), E> {
+        let Some((key, siblings)) = self.open.take() else { return Ok(()) };
+        self.totals.add(siblings.value_count());
+        emit(key.into(), siblings)
     }
 
     pub fn check_whole(&self) -> Result<(), InvalidState> {
@@ -168,10 +186,10 @@ impl IncomingState {
     }
 
     /// Applies an entry of an op from this node's log, unless the merged state already includes the op.
-    pub fn apply(&mut self, position: u64, op: &Op, entry: &Entry, siblings: &mut Siblings) {
+    pub fn apply(&mut self, position: u64, op: &Op, entry: &Entry, siblings: &mut Siblings, elements: &mut [Siblings]) {
         if !self.merge.covers(op.dot) {
             self.totals.remove(siblings.value_count());
-            siblings.apply(op.dot, op.hlc, position, entry);
+            siblings.apply_entry(op.dot, op.hlc, position, entry, elements);
             self.totals.add(siblings.value_count());
         }
         // In both cases the sibling arrived here at this position: before all that came with the state.
@@ -210,7 +228,10 @@ impl IncomingState {
 }
 
 /// Whether the next key is this node's (`Less`), the peer's (`Greater`), or both nodes' (`Equal`).
-fn next_side<E>(own: Option<&Result<(Key, Siblings), E>>, theirs: Option<&(Key, Siblings)>) -> Option<Ordering> {
+fn next_side<E>(
+    own: Option<&Result<(Address, Siblings), E>>,
+    theirs: Option<&(Address, Siblings)>,
+) -> Option<Ordering> {
     match (own, theirs) {
         (None, None) => None,
         (Some(_), None) | (Some(Err(_)), _) => Some(Ordering::Less),
@@ -233,18 +254,18 @@ mod tests {
         let peer = PeerState { vector: theirs.clone(), ancestry: Ancestry::new() };
         let mut incoming = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);
         let held = Siblings::new(vec![Sibling::new(dot, hlc, 9, "v".into())]);
-        let none = std::iter::empty::<Result<(Key, Siblings), InvalidState>>();
+        let none = std::iter::empty::<Result<(Address, Siblings), InvalidState>>();
         let mut merged = Vec::new();
         let keep = |key, siblings| {
             merged.push((key, siblings));
             Ok(())
         };
-        incoming.merge(none, vec![(key.clone(), held)], None, keep).expect("what is merged is whole");
+        incoming.merge(none, vec![(key.clone().into(), held)], None, keep).expect("what is merged is whole");
         let (_, mut siblings) = merged.pop().expect("it was merged");
         let entry = Entry::new(key, Some("v".into()), Vec::new());
         let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
         let op = Op { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None, request: None };
-        incoming.apply(4, &op, &entry, &mut siblings);
+        incoming.apply(4, &op, &entry, &mut siblings, &mut []);
         incoming.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();
         assert_eq!(arrivals, [4]);

@@ -1,17 +1,21 @@
-//! Maps: values with fields, which the Redis protocol calls hashes.
+//! Old maps: a whole hash in one sibling.
 //!
-//! A write stores the whole map. Concurrent writes leave siblings, which readers merge field by field: the newer stamp
-//! wins, then the greater bytes. A deleted field leaves a *mark*, so that it wins against older copies in other siblings.
+//! Concurrent writes leave siblings, which readers merge field by field: the newer stamp wins, then the greater bytes. A
+//! deleted field leaves a *mark*, so that it wins against older copies in other siblings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::change::Life;
-use super::expiry::{Expiry, Ttl};
-use super::keyspace::{Edit, Item, Keyspace, KeyspaceError, Limit, Result};
-use super::siblings::{Sibling, Siblings};
-use super::value::{ShownValue, Value};
 use crate::causality::{Hlc, WallMs};
+use crate::types::address::{Name, NameRange};
+use crate::types::change::{Life, NextOp};
+use crate::types::collection::draft::ElementChanges;
+use crate::types::collection::write_msgpack;
+use crate::types::entry::Key;
+use crate::types::expiry::{Expiry, Ttl};
+use crate::types::rewrite::{ChangeError, PreparedEntry};
+use crate::types::siblings::{Sibling, Siblings};
+use crate::types::value::{CollectionType, Value};
 
 /// How long marks are kept.
 pub const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -48,12 +52,21 @@ impl Map {
         self.len() == 0
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<&Arc<[u8]>> {
-        self.fields.get(name)?.value.as_ref()
+    pub(in crate::types) fn field(&self, name: &[u8]) -> Option<&Field> {
+        self.fields.get(name)
+    }
+
+    /// Returns the fields and marks that have their addresses in a range, in its order, each with its name.
+    pub(in crate::types) fn fields_in(&self, range: &NameRange) -> Vec<(Name, (Arc<[u8]>, Field))> {
+        let all = self.fields.iter().map(|(name, field)| (Name::new(CollectionType::Hash, name), name, field));
+        let inside = all.filter(|(address, ..)| range.contains(address));
+        let mut found: Vec<_> = inside.map(|(address, name, field)| (address, (name.clone(), field.clone()))).collect();
+        found.sort_by(|(one, _), (other, _)| if range.is_reverse { other.cmp(one) } else { one.cmp(other) });
+        found
     }
 
     /// Iterates over names and values, in the order of the names.
-    pub fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &Arc<[u8]>)> {
+    fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &Arc<[u8]>)> {
         self.fields.iter().filter_map(|(name, field)| Some((name, field.value.as_ref()?)))
     }
 
@@ -67,7 +80,7 @@ impl Map {
         self.bytes
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(in crate::types) fn memory_bytes(&self) -> usize {
         ROOT_MEMORY_BYTES + self.bytes + self.fields.len() * FIELD_MEMORY_BYTES
     }
 
@@ -114,38 +127,32 @@ impl Map {
         }
     }
 
-    /// Encodes the fields as a MessagePack map. A name or value is a `str` if it is UTF-8, else a `bin`.
-    pub(super) fn to_msgpack(&self) -> Vec<u8> {
+    /// Encodes the fields as a MessagePack map.
+    pub(in crate::types) fn to_msgpack(&self) -> Vec<u8> {
         let mut to = rmp::encode::ByteBuf::with_capacity(self.bytes);
         let Ok(_) = rmp::encode::write_map_len(&mut to, self.len() as u32);
-        for bytes in self.iter().flat_map(|(name, value)| [name, value]) {
-            let Ok(()) = match std::str::from_utf8(bytes) {
-                Ok(text) => rmp::encode::write_str(&mut to, text),
-                Err(_) => rmp::encode::write_bin(&mut to, bytes),
-            };
-        }
+        self.iter().flat_map(|(name, value)| [name, value]).for_each(|bytes| write_msgpack(&mut to, bytes));
         to.into_vec()
     }
 }
 
 impl Value {
-    fn map(&self) -> Option<&Arc<Map>> {
-        if let Self::Map(map) = self { Some(map) } else { None }
+    pub(super) fn map(&self) -> Option<&Arc<Map>> {
+        if let Self::OldMap(map) = self { Some(map) } else { None }
     }
 
-    /// Whether the value is a map without fields.
+    /// Whether the value is an old map without fields.
     pub fn has_only_marks(&self) -> bool {
         self.map().is_some_and(|map| map.is_empty())
     }
 }
 
-pub(super) fn show(maps: Vec<Sibling<Arc<Map>>>) -> Option<Sibling<ShownValue>> {
-    Sibling::combine(maps, merged, |map| Value::Map(map).show())
-}
-
-fn merged(mut one: Arc<Map>, other: Arc<Map>) -> Arc<Map> {
-    Arc::make_mut(&mut one).merge(&other);
-    one
+/// Returns the merge of the maps among some siblings.
+pub(in crate::types) fn merged_map<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> Option<Arc<Map>> {
+    siblings.filter_map(|sibling| sibling.value.map().cloned()).reduce(|mut one, other| {
+        Arc::make_mut(&mut one).merge(&other);
+        one
+    })
 }
 
 /// A map that has only marks lasts as long as the other maps of its key, or its deleted fields would come back.
@@ -157,62 +164,26 @@ pub(super) fn expiry_of(map: &Sibling, siblings: &Siblings) -> Expiry {
     with_fields.map(|other| other.expiry).reduce(Expiry::last_to_end).unwrap_or(map.expiry)
 }
 
-fn map_of(item: Option<Item>) -> Result<Option<Arc<Map>>> {
-    item.map(|item| if let ShownValue::Map(map) = item.value { Ok(map) } else { Err(KeyspaceError::WrongType) })
-        .transpose()
-}
-
-impl Keyspace<'_> {
-    /// Returns the fields of a map; none if the key does not exist.
-    pub fn map(&self, key: &str) -> Result<Arc<Map>> {
-        Ok(map_of(self.get(key)?)?.unwrap_or_default())
+/// Returns the entry that writes a whole map. `life` is `None` if no field is left.
+pub(in crate::types) fn write_map(
+    next: NextOp,
+    key: Key,
+    siblings: &Siblings,
+    changes: ElementChanges,
+    life: Option<Life>,
+) -> Result<PreparedEntry, ChangeError> {
+    let stored = merged_map(super::unexpired(siblings, next.now).map(|(sibling, _)| sibling));
+    let mut shared = stored.filter(|map| changes.continued.is_some() || map.is_empty()).unwrap_or_default();
+    let map = Arc::make_mut(&mut shared);
+    map.drop_old_marks(next.now);
+    // A merged map may be over the limit. It can still shrink.
+    let allowed = map.stored_bytes().max(changes.max_value_bytes);
+    // Stamps must not be behind cluster time, by which marks are dropped.
+    let stamp = next.hlc.max(Hlc::at(next.now));
+    changes.elements.values().for_each(|change| map.set(&change.name, change.value.as_deref(), stamp));
+    if map.stored_bytes() > allowed {
+        return Err(ChangeError::OldMapTooLarge(changes.max_value_bytes));
     }
-
-    /// Writes fields of a map; `None` deletes one. Returns by how much the number of fields changed.
-    pub fn set_fields<'f>(
-        &mut self,
-        key: &str,
-        fields: impl IntoIterator<Item = (&'f [u8], Option<&'f [u8]>)>,
-    ) -> Result<usize> {
-        let (mut shared, life) = self.take_map(key)?;
-        let map = Arc::make_mut(&mut shared);
-        // A merged map may be over the limit. It can still shrink.
-        let (count, allowed) = (map.len(), map.stored_bytes());
-        // Stamps must not be behind cluster time, by which marks are dropped.
-        let stamp = self.hlc.max(Hlc::at(self.now()));
-        for (name, value) in fields {
-            map.set(name, value, stamp);
-            if map.stored_bytes() > allowed {
-                self.check(Limit::MapBytes, map.stored_bytes())?;
-            }
-        }
-        let difference = map.len().abs_diff(count);
-        if map.is_empty() {
-            self.draft(key, None, Edit::Absent(Value::Map(shared), Ttl::Millis(MARK_TTL_MS)))?;
-        } else {
-            self.draft(key, Some(Item::new(ShownValue::Map(shared), life)), Edit::Write)?;
-        }
-        Ok(difference)
-    }
-
-    /// Returns a map with its marks. Takes it out of its draft, so that a series of commands copies it only once.
-    fn take_map(&mut self, key: &str) -> Result<(Arc<Map>, Life)> {
-        let (item, edit) = (self.get(key)?, self.edit_of(key).clone());
-        let (life, shown) = (Life::kept(item.as_ref()), map_of(item)?);
-        let has_draft = self.drop_draft(key);
-        let mut map = match (shown, &edit) {
-            (Some(map), _) => map,
-            (None, Edit::Absent(Value::Map(marks), _)) => marks.clone(),
-            (None, _) if has_draft => Arc::default(),
-            (None, _) => {
-                let stored = self.stored(key)?;
-                let marks = stored.unexpired(self.now()).filter_map(|(sibling, _)| sibling.value.map().cloned());
-                marks.reduce(merged).unwrap_or_default()
-            }
-        };
-        if matches!(edit, Edit::Nothing) {
-            Arc::make_mut(&mut map).drop_old_marks(self.now());
-        }
-        Ok((map, life))
-    }
+    let life = life.unwrap_or(Life::For(Ttl::Millis(MARK_TTL_MS)));
+    Ok(super::overwrite(next, key, siblings, Value::OldMap(shared), life))
 }

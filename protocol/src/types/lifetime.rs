@@ -1,0 +1,53 @@
+//! Lives: how the concurrent writes of a counter or a collection agree on one end.
+//!
+//! Each write leaves a *head* in the key's record, which says when the key's life began, when it was written, and which
+//! expiry its node knew. (The parts of a counter and renewals count as heads.) Heads with the same beginning are one life.
+//! A later life joins it if it began before that one's end. Only the last life is shown. The result does not depend on the
+//! time of the reader.
+
+use super::expiry::Expiry;
+use super::siblings::Sibling;
+use crate::causality::WallMs;
+
+/// What one head says, or all heads of a life together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lifetime {
+    pub(super) since: WallMs,
+    /// The time of the last write.
+    pub(super) written: WallMs,
+    pub(super) expiry: Expiry,
+}
+
+impl Lifetime {
+    pub(super) fn of_head(head: &Sibling) -> Self {
+        Self { since: head.meta().since, written: head.meta().written, expiry: head.expiry }
+    }
+
+    /// For a sibling that names no times. Its expiry tells the cluster time; without one, its node's clock must do.
+    pub(super) fn of_plain(sibling: &Sibling) -> Self {
+        let Sibling { expiry, hlc, .. } = *sibling;
+        let written = expiry.end().map_or(hlc.wall(), |end| WallMs(end.0.saturating_sub(expiry.ttl_ms)));
+        Self { since: written, written, expiry }
+    }
+
+    /// Returns the last life of the heads.
+    pub(super) fn last(heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
+        let beginnings = heads.clone().map(|head| head.since);
+        let mut since = beginnings.clone().min()?;
+        let mut through = since;
+        loop {
+            let life = Self::combine(since, heads.clone().filter(|head| (since..=through).contains(&head.since)))?;
+            let Some(next) = beginnings.clone().filter(|other| *other > through).min() else { return Some(life) };
+            // A write that has seen a head keeps it in its life, whatever the clocks say.
+            let joins = next < life.expiry.at || next <= life.written;
+            (since, through) = (if joins { since } else { next }, next);
+        }
+    }
+
+    /// The newest expiry holds, unless it had ended before the last write: an end does not hide a later write.
+    fn combine(since: WallMs, heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
+        let written = heads.clone().map(|head| head.written).max()?;
+        let candidates = heads.filter(|head| head.expiry.at > written || head.written == written);
+        Some(Self { since, written, expiry: candidates.map(|head| head.expiry).max()? })
+    }
+}

@@ -1,0 +1,50 @@
+//! Reading records, wherever they are kept.
+
+use std::cmp::Ordering;
+
+use super::address::{Name, NameRange};
+use super::siblings::Siblings;
+
+/// A stored record that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unreadable(pub String);
+
+/// The records of some elements, in order. A store reads them as they are asked for.
+pub type ElementRecords<'a> = Box<dyn Iterator<Item = Result<(Name, Siblings), Unreadable>> + 'a>;
+
+/// Reads stored records. A record that does not exist has no siblings; an error never means that.
+pub trait KeyStates {
+    /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). It keeps
+    /// the stored value of a sibling that comes back without one.
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
+}
+
+/// A name, and what each of two series has for it.
+pub(crate) type Joined<A, B> = (Name, Option<A>, Option<B>);
+
+/// Joins two series that are in the order of a range.
+pub(crate) fn join<A, B>(
+    stored: impl Iterator<Item = Result<(Name, A), Unreadable>>,
+    others: impl Iterator<Item = (Name, B)>,
+    is_reverse: bool,
+) -> impl Iterator<Item = Result<Joined<A, B>, Unreadable>> {
+    let (mut stored, mut others) = (stored.peekable(), others.peekable());
+    std::iter::from_fn(move || {
+        let order = match (stored.peek(), others.peek()) {
+            (Some(Ok((one, _))), Some((other, _))) if is_reverse => other.cmp(one),
+            (Some(Ok((one, _))), Some((other, _))) => one.cmp(other),
+            (Some(_), _) => Ordering::Less,
+            (None, _) => return others.next().map(|(name, other)| Ok((name, None, Some(other)))),
+        };
+        let other = if order.is_ge() { others.next() } else { None };
+        if order.is_gt() {
+            return other.map(|(name, other)| Ok((name, None, Some(other))));
+        }
+        Some(stored.next()?.map(|(name, one)| (name, Some(one), other.map(|(_, other)| other))))
+    })
+}
