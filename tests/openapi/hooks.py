@@ -24,6 +24,7 @@ def writes():
 
 
 TOKENS, DOTS = writes()
+ELEMENT_CURSOR = "AmE"
 NAMES = itertools.count()
 with urllib.request.urlopen(os.environ["NODE_URL"] + "/openapi.json") as document:
     MAX_ENTRIES = json.load(document)["components"]["schemas"]["SetRequest"]["properties"]["touch"]["maxItems"]
@@ -34,6 +35,8 @@ schemathesis.openapi.format("causal-context", strategies.sampled_from(TOKENS))
 schemathesis.openapi.format("dot", strategies.sampled_from([*DOTS, "0.00c0ffee00c0ffee.7"]))
 # Cursors of another log are told by the log that they name.
 schemathesis.openapi.format("cursor", strategies.just("0"))
+# A cursor names a type and an element. No key has a collection here, so one is enough.
+schemathesis.openapi.format("element-cursor", strategies.just(ELEMENT_CURSOR))
 # A name stands for one write.
 schemathesis.openapi.format("idempotency-key", strategies.builds(lambda: f"write-{next(NAMES)}"))
 
@@ -69,6 +72,9 @@ def before_call(context, case, kwargs):
         complete_write(case.body)
     if case.path == "/watch" and "key" in (case.query or {}):
         case.query.pop("prefix", None)
+    if case.path == "/elements" and "after" in (case.query or {}):
+        case.query["after"] = ELEMENT_CURSOR
+        case.query.pop("type", None)
     # Cases at the bounds of a length pass formats by.
     if headers.get("Causal-Context", TOKENS[0]) not in TOKENS:
         case.headers["Causal-Context"] = TOKENS[0]

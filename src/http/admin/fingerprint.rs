@@ -24,7 +24,7 @@ use crate::http::common::view::{self, ValueBudget, vector};
 use crate::http::common::{params, query};
 use crate::storage::FetchSize;
 use crate::storage::Snapshot;
-use crate::types::Siblings;
+use crate::types::{Name, NameRange, Siblings};
 
 /// Concurrent requests. Each reads the whole store.
 pub(super) const MAX_WALKS: usize = 2;
@@ -47,6 +47,7 @@ struct FingerprintInstant {
 struct StoreFingerprint {
     #[serde(flatten)]
     instant: FingerprintInstant,
+    /// How many keys have a value, expired ones included.
     keys: u64,
     fingerprint: String,
     buckets: Vec<String>,
@@ -130,9 +131,10 @@ fn whole(state: &AdminState, walk: &FingerprintWalk) -> Result<StoreFingerprint,
     let mut keys = 0;
     let mut buckets = [0; BUCKETS];
     walk.each(|key, siblings| {
-        keys += 1;
+        keys += u64::from(siblings.value_count() > 0);
         let bucket = &mut buckets[usize::from(bucket_of(&key))];
-        *bucket = chained(&[*bucket, key_fingerprint(&key, siblings)]);
+        *bucket = chained(&[*bucket, walk.fingerprint(&key, siblings)?]);
+        Ok(())
     })?;
     Ok(StoreFingerprint {
         instant: instant(state, walk.snapshot),
@@ -150,11 +152,12 @@ fn of_bucket(state: &AdminState, walk: &FingerprintWalk, bucket: u8) -> Result<B
     walk.each(|key, siblings| {
         if bucket_of(&key) != bucket {
         } else if left_out == 0 && keys.len() < limits.entries && room.takes(key.len()) {
-            let fingerprint = text(key_fingerprint(&key, siblings));
+            let fingerprint = text(walk.fingerprint(&key, siblings)?);
             keys.push(KeyFingerprint { key, fingerprint });
         } else {
             left_out += 1;
         }
+        Ok(())
     })?;
     Ok(BucketFingerprint { instant: instant(state, walk.snapshot), bucket, keys, left_out })
 }
@@ -176,22 +179,34 @@ struct FingerprintWalk<'a> {
 
 impl FingerprintWalk<'_> {
     /// Passes each key with its siblings to `take`, in byte order.
-    fn each(&self, mut take: impl FnMut(String, &Siblings)) -> Result<(), Problem> {
+    fn each(&self, mut take: impl FnMut(String, &Siblings) -> Result<(), Problem>) -> Result<(), Problem> {
         let mut after: Option<String> = None;
         let mut step = FetchSize(1);
         loop {
-            if self.gone.is_closed() {
-                return Err(Problem::new(Kind::Internal, "nobody waits for this fingerprint any more"));
-            }
+            self.check_wanted()?;
             let found = self.snapshot.keys("", after.as_deref(), step.0)?;
             let is_last = found.len() < step.0;
             step.adapt(&found);
             after = found.last().map(|(key, _)| key.clone());
-            found.into_iter().for_each(|(key, siblings)| take(key, &siblings));
+            found.into_iter().try_for_each(|(key, siblings)| take(key, &siblings))?;
             if is_last {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns the fingerprint of a key with the records of its elements, hidden ones included.
+    fn fingerprint(&self, key: &str, siblings: &Siblings) -> Result<u128, Problem> {
+        let records = (!siblings.tally.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::ALL));
+        let wanted = records.into_iter().flatten().map(|record| self.check_wanted().and_then(|()| Ok(record?)));
+        key_fingerprint(key, siblings, wanted)
+    }
+
+    fn check_wanted(&self) -> Result<(), Problem> {
+        if self.gone.is_closed() {
+            return Err(Problem::new(Kind::Internal, "nobody waits for this fingerprint any more"));
+        }
+        Ok(())
     }
 }
 
@@ -199,20 +214,33 @@ fn bucket_of(key: &str) -> u8 {
     (xxh3_64(key.as_bytes()) >> 56) as u8
 }
 
-/// Hashes the key, and the dots and values of its siblings in order of the dots: their arrival differs between nodes.
-fn key_fingerprint(key: &str, siblings: &Siblings) -> u128 {
+/// Hashes the record of a key, and then those of its elements.
+fn key_fingerprint(
+    key: &str,
+    siblings: &Siblings,
+    elements: impl IntoIterator<Item = Result<(Name, Siblings), Problem>>,
+) -> Result<u128, Problem> {
+    let mut hash = Xxh3::new();
+    hash_record(&mut hash, key.as_bytes(), siblings);
+    for element in elements {
+        let (name, record) = element?;
+        hash_record(&mut hash, name.as_bytes(), &record);
+    }
+    Ok(hash.digest128())
+}
+
+/// Hashes a name, and the siblings in order of their dots: their arrival differs between nodes.
+fn hash_record(hash: &mut Xxh3, name: &[u8], siblings: &Siblings) {
     let mut siblings: Vec<_> = siblings.iter().collect();
     siblings.sort_by_key(|sibling| sibling.dot);
-    let mut hash = Xxh3::new();
     let mut field = |bytes: &[u8]| {
         hash.update(&(bytes.len() as u64).to_be_bytes());
         hash.update(bytes);
     };
-    field(key.as_bytes());
+    field(name);
     for sibling in siblings {
         sibling.fingerprint(&mut field);
     }
-    hash.digest128()
 }
 
 fn chained(fingerprints: &[u128]) -> u128 {
@@ -228,7 +256,7 @@ fn text(fingerprint: u128) -> String {
 mod tests {
     use super::*;
     use crate::causality::{Hlc, Incarnation, NodeId, Origin};
-    use crate::types::Sibling;
+    use crate::types::{CollectionType, Sibling};
 
     fn siblings(values: &[(u32, u64, &str)]) -> Siblings {
         let sibling = |(node, arrival, value): &(u32, u64, &str)| {
@@ -238,17 +266,39 @@ mod tests {
         Siblings::new(values.iter().map(sibling).collect())
     }
 
+    fn plain(key: &str, siblings: &Siblings) -> u128 {
+        key_fingerprint(key, siblings, []).expect("nothing is read")
+    }
+
+    #[test]
+    fn fingerprint_covers_names_and_values_of_elements() {
+        let head = siblings(&[(0, 1, "")]);
+        let with = |kind, name: &[u8], value| {
+            let element = Ok((Name::new(kind, name), siblings(&[(0, 1, value)])));
+            key_fingerprint("k", &head, [element]).expect("nothing is read")
+        };
+        let (hash, set) = (CollectionType::Hash, CollectionType::Set);
+        let all = [
+            plain("k", &head),
+            with(hash, b"a", "1"),
+            with(hash, b"a", "2"),
+            with(hash, b"b", "1"),
+            with(set, b"a", "1"),
+        ];
+        assert_eq!(std::collections::BTreeSet::from(all).len(), all.len());
+    }
+
     #[test]
     fn fingerprint_ignores_only_arrival_order() {
-        let fingerprint = key_fingerprint("k", &siblings(&[(0, 1, "a"), (1, 2, "b")]));
-        assert_eq!(fingerprint, key_fingerprint("k", &siblings(&[(0, 9, "a"), (1, 3, "b")])));
+        let fingerprint = plain("k", &siblings(&[(0, 1, "a"), (1, 2, "b")]));
+        assert_eq!(fingerprint, plain("k", &siblings(&[(0, 9, "a"), (1, 3, "b")])));
         for (key, other) in [
             ("l", &[(0, 1, "a"), (1, 2, "b")][..]),
             ("k", &[(0, 1, "a")]),
             ("k", &[(0, 1, "b"), (1, 2, "a")]),
             ("k", &[(0, 1, "a"), (2, 2, "b")]),
         ] {
-            assert_ne!(fingerprint, key_fingerprint(key, &siblings(other)), "{key} {other:?}");
+            assert_ne!(fingerprint, plain(key, &siblings(other)), "{key} {other:?}");
         }
     }
 
@@ -261,7 +311,7 @@ mod tests {
             bytes.extend_from_slice(&(part.len() as u64).to_be_bytes());
             bytes.extend_from_slice(part.as_bytes());
         }
-        assert_eq!(key_fingerprint("k", &siblings(&[(0, 1, "value")])), xxh3_128(&bytes));
+        assert_eq!(plain("k", &siblings(&[(0, 1, "value")])), xxh3_128(&bytes));
         assert_eq!(bucket_of("k"), xxh3_64(b"k").to_be_bytes()[0]);
     }
 }

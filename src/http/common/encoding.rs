@@ -18,10 +18,20 @@ pub(crate) enum Encoding {
 }
 
 /// A value in one of its two forms. The default stands for no value.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct EncodedValue {
     pub(crate) text: Option<Arc<str>>,
     pub(crate) base64: Option<String>,
+    /// Whether the value is a collection that no answer can hold.
+    pub(crate) too_large: bool,
+}
+
+impl EncodedValue {
+    /// Encodes the MessagePack of a collection; `None` if that is too large. `base64` is then empty, which no MessagePack
+    /// is. Released clients would take a missing one for a delete, or fail on it.
+    pub(crate) fn of_collection(msgpack: Option<&[u8]>) -> Self {
+        Self { text: None, base64: Some(STANDARD.encode(msgpack.unwrap_or_default())), too_large: msgpack.is_none() }
+    }
 }
 
 impl Encoding {
@@ -38,10 +48,16 @@ impl Encoding {
         self == Self::Base64 || value.text().is_some()
     }
 
-    /// Encodes a value; as base64 if this encoding can't express it.
+    /// Encodes a string or a counter; as base64 if this encoding can't express it.
     pub(crate) fn encode(self, value: &ShownValue) -> EncodedValue {
         let text = if self == Self::Text { value.text() } else { None };
-        EncodedValue { base64: text.is_none().then(|| STANDARD.encode(value.bytes())), text }
+        EncodedValue { base64: text.is_none().then(|| STANDARD.encode(value.bytes())), text, too_large: false }
+    }
+
+    /// Encodes the name or the value of an element; as base64 if this encoding can't express it.
+    pub(crate) fn encode_bytes(self, bytes: &[u8]) -> EncodedValue {
+        let text = str::from_utf8(bytes).ok().filter(|_| self == Self::Text).map(Arc::from);
+        EncodedValue { base64: text.is_none().then(|| STANDARD.encode(bytes)), text, too_large: false }
     }
 }
 

@@ -20,4 +20,5 @@ pub(super) mod routes;
 pub(super) mod spans;
 pub(super) mod sse;
 pub(super) mod ttl;
+pub(super) mod values;
 pub(super) mod view;

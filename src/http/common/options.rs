@@ -24,9 +24,9 @@ pub struct HttpLimits {
     /// Keys that one request writes or reads.
     pub entries: usize,
     /// Bytes of values in an answer with several values. The first one is always included. The answer names the keys
-    /// whose values were left out.
+    /// whose values were left out. A larger collection can be read only page by page.
     pub answer_bytes: usize,
-    /// Keys on a page of `/keys` or `/conflicts`.
+    /// Keys on a page of `/keys` or `/conflicts`, and elements on a page of `/elements`.
     pub page_keys: usize,
     /// Concurrent watches.
     pub watchers: usize,

@@ -60,6 +60,24 @@ impl IntoParams for PageOfKeys {
     }
 }
 
+/// `key`, `type`, `after`, `limit` and `values` of a page of elements.
+pub(crate) struct PageOfElements;
+
+impl IntoParams for PageOfElements {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let kind = "Which collection to read if concurrent writes left both; default: the newer one";
+        let after = "The value of `next` in the previous page";
+        let values = "`base64`: all names and values are in base64, whether they are text or not.";
+        vec![
+            required(ParameterIn::Query, "key", "The key", text().min_length(Some(1)).examples(["user/7"]).into()),
+            optional(ParameterIn::Query, "type", kind, text().enum_values(Some(["hash", "set"]))),
+            optional(ParameterIn::Query, "after", after, bounded("ElementCursor")),
+            optional(ParameterIn::Query, "limit", "The most elements on a page; default 100.", bounded("PageLimit")),
+            optional(ParameterIn::Query, "values", values, text().enum_values(Some(["base64"]))),
+        ]
+    }
+}
+
 /// `replaces`.
 pub(crate) struct ReplacesParam;
 

@@ -17,6 +17,7 @@ use super::spans;
 use crate::node::{DiskReserveReached, Draining, NotReached, SubmitError};
 use crate::replica::WriteError;
 use crate::storage::StorageError;
+use crate::types::Unreadable;
 
 impl Kind {
     /// Returns the setting on which such a refusal depends, if it is always the same.
@@ -167,6 +168,13 @@ impl From<StorageError> for Problem {
     }
 }
 
+impl From<Unreadable> for Problem {
+    fn from(error: Unreadable) -> Self {
+        tracing::error!(%error, "a read of the store failed");
+        Self::new(Kind::StorageUnreadable, error.to_string())
+    }
+}
+
 /// Why a valid write can fail.
 pub(crate) const OF_WRITE: &[Kind] = &[
     Kind::Overloaded,
@@ -201,8 +209,10 @@ impl From<SubmitError> for Problem {
                 .with("node", peer.node.map(|node| node.0))
                 .with("address", peer.address),
             SubmitError::Refused(WriteError::NotACounter { key }) => Self::new(Kind::NotACounter, detail).about(&key),
-            // No client can ask for a removal.
-            SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
+            // No request of this API removes expired values or writes a hash.
+            SubmitError::Refused(WriteError::NothingExpired | WriteError::OldMapTooLarge { .. }) => {
+                Self::new(Kind::Internal, detail)
+            }
             SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

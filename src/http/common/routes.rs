@@ -10,6 +10,7 @@ pub(crate) const KEYS: &str = "/keys";
 pub(crate) const KEY: &str = "/keys/{key}";
 /// In [`KEY`], the key is all that follows this, slashes included.
 pub(crate) const BEFORE_KEY: &str = "/keys/";
+pub(crate) const ELEMENTS: &str = "/elements";
 pub(crate) const CONFLICTS: &str = "/conflicts";
 pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
@@ -44,7 +45,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(LIVEZ | READYZ | OPENAPI) => RequiredScope::Nothing,
         Some(KEY) if !is_seen => RequiredScope::ForSome(Scope::Write),
         Some(KEYS) if method == Method::DELETE => RequiredScope::ForSome(Scope::Write),
-        Some(READ | KEYS | KEY | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
+        Some(READ | KEYS | KEY | ELEMENTS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
         Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
@@ -60,6 +61,7 @@ pub(crate) const PATHS: &[&str] = &[
     SET,
     KEYS,
     KEY,
+    ELEMENTS,
     CONFLICTS,
     FINGERPRINT,
     BACKUP,

@@ -15,10 +15,11 @@ use super::encoding::{EncodedValue, Encoding};
 use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, CAUSEWAY_EXPIRES, context_value};
 use super::problem::Problem;
 use super::query::bad_value;
+use super::values::collection_type;
 use crate::causality::{Dot, WallMs};
 use crate::node::NodeHandle;
 use crate::replica::{Op, TraceContext};
-use crate::types::{DataType, ShownValue, Sibling, Siblings};
+use crate::types::{CollectionType, ShownValue, Sibling, Siblings};
 
 /// Which of several siblings a read shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]
@@ -78,20 +79,24 @@ fn is_zero(count: &usize) -> bool {
 }
 
 impl<'a> KeySiblings<'a> {
-    /// Returns `None` if there are siblings to show, but there is no room for any.
+    /// `encode` returns `None` for a value without room in the answer. The result is `None` if there are siblings to show,
+    /// but there is no room for any.
     pub(crate) fn new(
         key: Cow<'a, str>,
         siblings: &Siblings<ShownValue>,
         resolve: Resolve,
         encoding: Encoding,
-        room: &mut ValueBudget,
-    ) -> Option<Self> {
+        mut encode: impl FnMut(&str, &ShownValue) -> Result<Option<EncodedValue>, Problem>,
+    ) -> Result<Option<Self>, Problem> {
         let mut wanted = resolve.ordered(siblings);
         wanted.retain(|sibling| encoding.can_express(&sibling.value));
-        let fitting = wanted.iter().take_while(|sibling| room.takes(sibling.value.size()));
-        let shown: Vec<_> = fitting.map(|sibling| SiblingView::new(sibling, encoding)).collect();
+        let mut shown = Vec::with_capacity(wanted.len());
+        for sibling in &wanted {
+            let Some(value) = encode(&key, &sibling.value)? else { break };
+            shown.push(SiblingView::new(sibling, value));
+        }
         let left_out = siblings.len() - shown.len();
-        (wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out })
+        Ok((wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out }))
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -120,6 +125,12 @@ struct SiblingView {
     /// Whether the value is a map in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     map: bool,
+    /// Whether the value is a set, as an array in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    set: bool,
+    /// Whether the map or set is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    too_large: bool,
     /// The name of the write.
     dot: String,
     /// The node that accepted the write.
@@ -131,14 +142,16 @@ struct SiblingView {
 }
 
 impl SiblingView {
-    fn new(sibling: &Sibling<ShownValue>, encoding: Encoding) -> Self {
-        let EncodedValue { text, base64 } = encoding.encode(&sibling.value);
+    fn new(sibling: &Sibling<ShownValue>, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
+        let collection = collection_type(&sibling.value);
         Self {
             value: text,
             base64,
             expires_at: sibling.expiry.end().map(time),
-            counter: sibling.value.data_type() == DataType::Counter,
-            map: sibling.value.data_type() == DataType::Map,
+            counter: matches!(sibling.value, ShownValue::Counter(_)),
+            map: collection == Some(CollectionType::Hash),
+            set: collection == Some(CollectionType::Set),
+            too_large,
             dot: sibling.dot.to_string(),
             node: sibling.dot.origin.node.0,
             written_at: time(sibling.hlc.wall()),
@@ -156,6 +169,10 @@ pub(crate) struct ValueBudget {
 impl ValueBudget {
     pub(crate) fn new(bytes: usize) -> Self {
         Self { left: bytes, empty: true }
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.left == 0 && !self.empty
     }
 
     /// Takes room for a value, and returns whether it fits. The first always does; after one that did not, only empty

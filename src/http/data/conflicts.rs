@@ -13,7 +13,8 @@ use crate::http::common::params::{Base64Values, PageOfKeys, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
+use crate::http::common::values::ValueReader;
+use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
@@ -59,16 +60,16 @@ pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -
 fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
     let transfer = IncomingTransfer::of(&state.node);
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
-    let mut room = ValueBudget::new(state.options.limits.answer_bytes);
+    let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut shown, mut more) = (Vec::new(), false);
     for found in paging::conflicts(&*snapshot, range) {
         let (key, siblings) = found?;
-        let siblings = siblings.show(now);
+        let siblings = reader.show(&key, &siblings)?;
         if siblings.len() < 2 {
             continue;
         }
         if shown.len() < limit
-            && let Some(view) = KeySiblings::new(key.into(), &siblings, Resolve::All, encoding, &mut room)
+            && let Some(view) = reader.siblings(key.into(), &siblings, Resolve::All, encoding)?
         {
             shown.push(view);
         } else {

@@ -14,6 +14,7 @@ use crate::http::common::access::KeyAccess;
 use crate::http::common::params::{Acks, ReplacesParam, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
+use crate::http::common::values::ValueReader;
 use crate::http::common::view::{self, ValueBudget};
 use crate::http::common::{body, query};
 use crate::replica::Replaces;
@@ -114,17 +115,18 @@ impl DeleteBatch {
             Replaces::Seen(context) => context.seen.covers(dot, &view.ancestry),
         };
         let (mut entries, mut deleted, mut more) = (Vec::new(), 0, false);
+        let reader = ValueReader::new(&*snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
         for found in paging::keys(&*snapshot, KeyRange { prefix, after: None, limit: limits.entries }) {
             let (key, siblings) = found?;
-            if !siblings.dots().any(is_replaced) {
+            if !siblings.deletable().any(is_replaced) {
                 continue;
             }
             if entries.len() == limits.entries || !room.takes(key.len() + siblings.len() * size_of::<Dot>()) {
                 more = true;
                 break;
             }
-            deleted += usize::from(!siblings.show(now).is_empty());
+            deleted += usize::from(!reader.show(&key, &siblings)?.is_empty());
             entries.push((key.into(), Change::Delete));
         }
         let context = match replaces {

@@ -20,7 +20,7 @@ use crate::http::common::view::Resolve;
 use crate::http::common::{body, query, routes, ttl};
 use crate::types::{Change, Key, Life, Value};
 
-refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
+refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CollectionTooLarge]);
 
 /// Read the key in the path
 ///
@@ -42,7 +42,7 @@ pub(super) async fn get(State(state): SharedDataState, request: Request) -> Resu
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
     RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
-    read::answer(&state, &key, query, request.headers())
+    read::answer(&state, &key, query, request.headers()).await
 }
 
 refusals!(

@@ -15,9 +15,9 @@ use crate::http::common::params::{ListedValues, PageOfKeys, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, Resolve, ValueBudget};
-use crate::storage::StorageError;
-use crate::types::DataType;
+use crate::http::common::values::{ValueReader, collection_type};
+use crate::http::common::view::{self, Resolve};
+use crate::types::{CollectionType, ShownValue, Sibling};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
@@ -31,7 +31,7 @@ struct KeysPage {
 }
 
 /// A key and how many siblings it has; with `values`, also the sibling that a plain read shows.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 #[schema(as = KeyOfPage)]
 struct ListedKeyView {
     key: String,
@@ -54,6 +54,28 @@ struct ListedKeyView {
     /// Whether the value is a map in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     map: bool,
+    /// Whether the value is a set, as an array in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    set: bool,
+    /// Whether the map or set is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    too_large: bool,
+}
+
+impl ListedKeyView {
+    fn of_value(shown: &Sibling<ShownValue>, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
+        let collection = collection_type(&shown.value);
+        Self {
+            value: text,
+            base64,
+            expires_at: shown.expiry.end().map(view::time),
+            counter: matches!(shown.value, ShownValue::Counter(_)),
+            map: collection == Some(CollectionType::Hash),
+            set: collection == Some(CollectionType::Set),
+            too_large,
+            ..Self::default()
+        }
+    }
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
@@ -111,28 +133,26 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
 }
 
 /// Without an `encoding`, the page has no values.
-fn page(
-    state: &DataState,
-    range: KeyRange,
-    resolve: Resolve,
-    encoding: Option<Encoding>,
-) -> Result<KeysPage, StorageError> {
+fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<KeysPage, Problem> {
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
-    let mut room = ValueBudget::new(state.options.limits.answer_bytes);
+    let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
     for found in paging::keys(&*snapshot, range) {
         let (key, siblings) = found?;
-        let siblings = siblings.show(now);
+        let siblings = reader.show(&key, &siblings)?;
         let Some(shown) = resolve.shown(&siblings) else { continue };
-        if keys.len() == limit || (encoding.is_some() && !room.takes(shown.value.size())) {
+        let listed = match encoding {
+            _ if keys.len() == limit => None,
+            None => Some(ListedKeyView::default()),
+            Some(encoding) => {
+                reader.encode(&key, &shown.value, encoding)?.map(|value| ListedKeyView::of_value(shown, value))
+            }
+        };
+        let Some(listed) = listed else {
             next = keys.last().map(|last| last.key.clone());
             break;
-        }
-        let EncodedValue { text, base64 } = encoding.map(|encoding| encoding.encode(&shown.value)).unwrap_or_default();
-        let expires_at = encoding.and(shown.expiry.end()).map(view::time);
-        let counter = encoding.is_some() && shown.value.data_type() == DataType::Counter;
-        let map = encoding.is_some() && shown.value.data_type() == DataType::Map;
-        keys.push(ListedKeyView { key, siblings: siblings.len(), value: text, base64, expires_at, counter, map });
+        };
+        keys.push(ListedKeyView { key, siblings: siblings.len(), ..listed });
     }
     Ok(KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next })
 }

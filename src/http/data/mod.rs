@@ -3,6 +3,7 @@
 pub(super) mod conflicts;
 mod contexts;
 pub(super) mod delete_prefix;
+pub(super) mod elements;
 pub(super) mod key;
 pub(super) mod keys;
 mod paging;
@@ -37,6 +38,8 @@ struct DataState {
     sibling_json: SiblingJson,
     /// Permits for watches.
     watchers: Arc<Semaphore>,
+    /// Permits for the watches that read collections.
+    collection_readers: Arc<Semaphore>,
     watched_log: WatchedLog,
     process: ProcessId,
 }
@@ -46,8 +49,9 @@ type SharedDataState = State<Arc<DataState>>;
 pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
     let state = DataState {
         contexts: StateContexts::new(),
-        sibling_json: SiblingJson::new(options.limits.answer_bytes),
+        sibling_json: SiblingJson::new(),
         watchers: Arc::new(Semaphore::new(options.limits.watchers)),
+        collection_readers: Arc::new(Semaphore::new(watch::COLLECTION_READERS)),
         watched_log: WatchedLog::default(),
         process: ProcessId::new(),
         node,
@@ -59,6 +63,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::SET, patch(set::set))
         .route(routes::KEYS, get(keys::keys).delete(delete_prefix::delete_prefix))
         .route(&format!("{}{{*key}}", routes::BEFORE_KEY), get(key::get).put(key::put).delete(key::delete))
+        .route(routes::ELEMENTS, get(elements::elements))
         .route(routes::CONFLICTS, get(conflicts::conflicts))
         .route(routes::WATCH, get(watch::watch))
         .with_state(Arc::new(state))

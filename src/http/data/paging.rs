@@ -40,7 +40,7 @@ impl KeyRange {
     }
 }
 
-fn page_limit(parameter: Option<&str>, max: usize) -> Result<usize, Problem> {
+pub(super) fn page_limit(parameter: Option<&str>, max: usize) -> Result<usize, Problem> {
     let Some(text) = parameter else { return Ok(max.min(100)) };
     let limit = text.parse().ok().filter(|limit| (1..=max).contains(limit));
     limit.ok_or_else(|| bad_value("limit", text, &format!("a number from 1 to {max}")).with("limit", max))

@@ -1,5 +1,7 @@
 //! `GET /read`: one key.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
@@ -18,15 +20,19 @@ use crate::http::common::params::{Base64Values, IfNoneMatch, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
+use crate::http::common::values::{ValueReader, has_collection};
 use crate::http::common::view::{self, IncomingTransfer, NO_STORE, Resolve};
-use crate::types::{ByteString, ShownValue, Value};
+use crate::types::{ByteString, ShownValue, Siblings, Value};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const MSGPACK: HeaderValue = HeaderValue::from_static("application/msgpack");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::MissingKey, Kind::BadParameter]);
+refusals!(
+    Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE,
+    &[Kind::MissingKey, Kind::BadParameter, Kind::CollectionTooLarge]
+);
 
 /// Read one key
 ///
@@ -89,7 +95,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
     RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
-    answer(&state, &key, query, headers)
+    answer(&state, &key, query, headers).await
 }
 
 /// How a client wants to see siblings.
@@ -106,36 +112,79 @@ impl ReadQuery {
 }
 
 /// Reads a key. The node must have reached the request's context.
-pub(super) fn answer(state: &DataState, key: &str, query: ReadQuery, headers: &HeaderMap) -> Result<Response, Problem> {
-    let ReadQuery { resolve, encoding } = query;
+pub(super) async fn answer(
+    state: &Arc<DataState>,
+    key: &str,
+    query: ReadQuery,
+    headers: &HeaderMap,
+) -> Result<Response, Problem> {
     // One snapshot, taken after the wait, so that value and context are from the same instant.
     let transfer = IncomingTransfer::of(&state.node);
     let snapshot = state.node.snapshot()?;
     let stored = snapshot.siblings(key)?;
     // Most reads need no clock.
     let can_expire = stored.iter().any(|sibling| sibling.expiry.is_set());
-    let siblings = stored.show(if can_expire { state.node.cluster_time() } else { WallMs(0) });
-    let context = state.contexts.of(snapshot.vector());
-    let Some(shown) = resolve.shown(&siblings) else {
+    let now = if can_expire { state.node.cluster_time() } else { WallMs(0) };
+    let (siblings, context) = (stored.show(now), state.contexts.of(snapshot.vector()));
+    let is_json = query.resolve == Resolve::All || query.encoding == Encoding::Base64 || headers::wants_json(headers);
+    let max_bytes = state.options.limits.answer_bytes;
+    let body = if has_collection(&siblings) {
+        let (scanned, key, context) = (state.clone(), key.to_owned(), context.clone());
+        let read = move || {
+            let reader = ValueReader::new(&*snapshot, now, max_bytes);
+            let siblings = reader.show(&key, &stored)?;
+            KeyRead { state: &scanned, key: &key, query, is_json, context: &context.text }.body(&siblings, reader)
+        };
+        // Boxed, so that the future of every other read stays small.
+        Box::pin(state.answers.scan(max_bytes, read)).await?
+    } else {
+        let reader = ValueReader::new(&*snapshot, now, max_bytes);
+        KeyRead { state, key, query, is_json, context: &context.text }.body(&siblings, reader)?
+    };
+    let Some(ReadBody { bytes, kind, siblings, expires }) = body else {
         return Ok(ReadAnswer { status: StatusCode::NOT_FOUND, body: "key not found".into(), kind: TEXT, etag: None }
             .with_state(transfer, &context, 0));
     };
-    let (body, kind) = if resolve == Resolve::All || encoding == Encoding::Base64 || headers::wants_json(headers) {
-        (state.sibling_json.of(key, query, &siblings, &context.text), JSON)
-    } else {
-        let kind = match shown.value {
-            ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) => TEXT,
-            ShownValue::String(ByteString::Binary(_)) => BINARY,
-            ShownValue::Map(_) => MSGPACK,
-        };
-        (body_of(&shown.value), kind)
-    };
-    let expires = shown.expiry.end();
-    let mut shown = ReadAnswer::of(body, kind, headers);
+    let mut shown = ReadAnswer::of(bytes, kind, headers);
     shown.body = state.answers.hold(shown.body)?;
-    let mut response = shown.with_state(transfer, &context, siblings.len());
+    let mut response = shown.with_state(transfer, &context, siblings);
     view::set_expiry_header(response.headers_mut(), expires);
     Ok(response)
+}
+
+/// A read of one key.
+struct KeyRead<'a> {
+    state: &'a DataState,
+    key: &'a str,
+    query: ReadQuery,
+    /// Whether the client wants all siblings as JSON.
+    is_json: bool,
+    context: &'a str,
+}
+
+/// The body of the answer for a key that has a value.
+struct ReadBody {
+    bytes: Bytes,
+    kind: HeaderValue,
+    siblings: usize,
+    expires: Option<WallMs>,
+}
+
+impl KeyRead<'_> {
+    fn body(self, siblings: &Siblings<ShownValue>, mut reader: ValueReader) -> Result<Option<ReadBody>, Problem> {
+        let Self { state, key, query, is_json, context } = self;
+        let Some(shown) = query.resolve.shown(siblings) else { return Ok(None) };
+        let (bytes, kind) = match &shown.value {
+            _ if is_json => {
+                let encode = |key: &str, value: &ShownValue| reader.encode(key, value, query.encoding);
+                (state.sibling_json.of(key, query, siblings, context, encode)?, JSON)
+            }
+            ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) => (body_of(&shown.value), TEXT),
+            ShownValue::String(ByteString::Binary(_)) => (body_of(&shown.value), BINARY),
+            ShownValue::Collection(collection) => (reader.msgpack(key, collection)?.into(), MSGPACK),
+        };
+        Ok(Some(ReadBody { bytes, kind, siblings: siblings.len(), expires: shown.expiry.end() }))
+    }
 }
 
 /// Copies only short values, for which that is cheaper than sharing them.

@@ -12,13 +12,14 @@ use super::SharedDataState;
 use super::read::ReadQuery;
 use super::session::{self, RequestSession};
 use crate::http::common::access::KeyAccess;
+use crate::http::common::encoding::EncodedValue;
 use crate::http::common::params::{Base64Values, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve, ValueBudget};
+use crate::http::common::values::ValueReader;
+use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve};
 use crate::http::common::{body, json, query};
-use crate::storage::StorageError;
-use crate::types::{Key, ShownValue, Siblings};
+use crate::types::Key;
 
 /// One value for each key; with `resolve=all`, all siblings.
 // One type for both forms: generated clients can't distinguish two that differ only in what is required.
@@ -50,7 +51,7 @@ struct ReadManyAnswer<'a> {
 
 refusals!(
     Refusals: query::REFUSALS, session::REFUSALS, body::REFUSALS, json::REFUSALS, problem::OF_STORE,
-    &[Kind::BadParameter];
+    &[Kind::BadParameter, Kind::CollectionTooLarge];
     "Accept-Post" on Kind::UnsupportedContentType
 );
 
@@ -87,7 +88,6 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     session.reached(&state.node).await?;
 
     let most = state.options.limits.answer_bytes;
-    let room = ValueBudget::new(most);
     let state = state.clone();
     state
         .answers
@@ -96,34 +96,31 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
             let transfer = IncomingTransfer::of(&state.node);
             let snapshot = state.node.snapshot()?;
             let context = state.contexts.of(snapshot.vector());
-            let now = state.node.cluster_time();
-            let live = |key: &str| Ok(snapshot.siblings(key)?.show(now));
+            let reader = ValueReader::new(&*snapshot, state.node.cluster_time(), most);
             let answer = match query.resolve {
-                Resolve::All => all(&keys, live, query, room)?,
-                Resolve::Arrival | Resolve::Newest => plain(&keys, live, query, room)?,
+                Resolve::All => all(&keys, query, reader)?,
+                Resolve::Arrival | Resolve::Newest => plain(&keys, query, reader)?,
             };
             Ok(view::json_of_state(transfer, &ReadManyAnswer { context: &context.text, ..answer }, &context.text))
         })
         .await
 }
 
-fn plain(
-    keys: &[Key],
-    live: impl Fn(&str) -> Result<Siblings<ShownValue>, StorageError>,
-    query: ReadQuery,
-    mut room: ValueBudget,
-) -> Result<ReadManyAnswer<'_>, StorageError> {
+fn plain<'k>(keys: &'k [Key], query: ReadQuery, mut reader: ValueReader) -> Result<ReadManyAnswer<'k>, Problem> {
     let (mut values, mut base64, mut several) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for key in keys {
-        let siblings = live(key)?;
-        let shown = query.resolve.shown(&siblings);
-        if !room.takes(shown.map_or(0, |shown| shown.value.size())) {
-            break;
+        let siblings = reader.read(key)?;
+        let encoded = match query.resolve.shown(&siblings) {
+            Some(shown) => reader.encode(key, &shown.value, query.encoding)?,
+            None => Some(EncodedValue::default()),
+        };
+        let Some(encoded) = encoded else { break };
+        if encoded.too_large {
+            return Err(reader.too_large(key));
         }
         if siblings.len() > 1 {
             several.insert(&**key, siblings.len());
         }
-        let encoded = shown.map(|shown| query.encoding.encode(&shown.value)).unwrap_or_default();
         values.insert(&**key, encoded.text);
         base64.extend(encoded.base64.map(|bytes| (&**key, bytes)));
     }
@@ -131,15 +128,11 @@ fn plain(
     Ok(ReadManyAnswer { values: Some(values), base64, siblings: Some(several), left_out, ..Default::default() })
 }
 
-fn all(
-    keys: &[Key],
-    live: impl Fn(&str) -> Result<Siblings<ShownValue>, StorageError>,
-    query: ReadQuery,
-    mut room: ValueBudget,
-) -> Result<ReadManyAnswer<'_>, StorageError> {
+fn all<'k>(keys: &'k [Key], query: ReadQuery, mut reader: ValueReader) -> Result<ReadManyAnswer<'k>, Problem> {
     let mut shown = Vec::new();
     for key in keys {
-        match KeySiblings::new(key[..].into(), &live(key)?, query.resolve, query.encoding, &mut room) {
+        let siblings = reader.read(key)?;
+        match reader.siblings(key[..].into(), &siblings, query.resolve, query.encoding)? {
             Some(view) => shown.push(view),
             None => break,
         }

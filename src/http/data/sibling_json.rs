@@ -10,7 +10,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::read::ReadQuery;
-use crate::http::common::view::{KeySiblings, ValueBudget};
+use crate::http::common::encoding::EncodedValue;
+use crate::http::common::problem::Problem;
+use crate::http::common::values::has_collection;
+use crate::http::common::view::KeySiblings;
 use crate::types::{Key, ShownValue, Siblings, Value};
 
 const MIN_SIBLINGS: usize = 8;
@@ -30,8 +33,6 @@ pub(super) struct AllSiblings<'a> {
 
 pub(super) struct SiblingJson {
     cache: Cache<Key, Arc<CachedJson>, JsonWeighter>,
-    /// The limit for the values of one answer.
-    max_bytes: usize,
 }
 
 struct CachedJson {
@@ -51,34 +52,36 @@ impl Weighter<Key, Arc<CachedJson>> for JsonWeighter {
 }
 
 impl SiblingJson {
-    pub(super) fn new(max_bytes: usize) -> Self {
-        Self { cache: Cache::with_weighter(ESTIMATED_KEYS, CACHE_BYTES, JsonWeighter), max_bytes }
+    pub(super) fn new() -> Self {
+        Self { cache: Cache::with_weighter(ESTIMATED_KEYS, CACHE_BYTES, JsonWeighter) }
     }
 
-    /// `context` is base64url, which JSON never escapes.
-    pub(super) fn of(&self, key: &str, query: ReadQuery, siblings: &Siblings<ShownValue>, context: &str) -> Bytes {
-        let is_worth_caching =
-            siblings.len() >= MIN_SIBLINGS && siblings.iter().all(|it| it.value.size() < Value::LARGE_BYTES);
+    /// `context` is base64url, which JSON never escapes. `encode` is that of [`KeySiblings::new`].
+    pub(super) fn of(
+        &self,
+        key: &str,
+        query: ReadQuery,
+        siblings: &Siblings<ShownValue>,
+        context: &str,
+        encode: impl FnMut(&str, &ShownValue) -> Result<Option<EncodedValue>, Problem>,
+    ) -> Result<Bytes, Problem> {
+        let is_worth_caching = siblings.len() >= MIN_SIBLINGS
+            && !has_collection(siblings)
+            && siblings.iter().all(|it| it.value.size() < Value::LARGE_BYTES);
         if is_worth_caching
             && let Some(cached) =
                 self.cache.get(key).filter(|cached| cached.query == query && cached.siblings == *siblings)
         {
-            return [&cached.before_context, context.as_bytes(), END].concat().into();
+            return Ok([&cached.before_context, context.as_bytes(), END].concat().into());
         }
-        let shown = KeySiblings::new(
-            key.into(),
-            siblings,
-            query.resolve,
-            query.encoding,
-            &mut ValueBudget::new(self.max_bytes),
-        );
+        let shown = KeySiblings::new(key.into(), siblings, query.resolve, query.encoding, encode)?;
         let all = AllSiblings { key: shown.expect("the first value always fits"), context };
         let json = serde_json::to_vec(&all).expect("text, numbers and lists become JSON");
         if is_worth_caching {
             let before_context = json[..json.len() - context.len() - END.len()].into();
             self.cache.insert(key.into(), Arc::new(CachedJson { query, siblings: siblings.clone(), before_context }));
         }
-        json.into()
+        Ok(json.into())
     }
 }
 
@@ -92,15 +95,17 @@ mod tests {
 
     #[test]
     fn a_cached_answer_equals_a_new_one() {
-        let (used, mut random) = (SiblingJson::new(1 << 20), fastrand::Rng::with_seed(1));
+        let (used, mut random) = (SiblingJson::new(), fastrand::Rng::with_seed(1));
         let sibling = |at| Sibling::new(Origin::new(NodeId(0), Incarnation(1)).dot(at), Hlc(99 - at), at, "\"".into());
         for context in (0..200).map(|number| number.to_string()) {
             let siblings =
                 Siblings::new((random.u64(1..3)..).take(MIN_SIBLINGS).map(sibling).collect()).show(WallMs(0));
             let resolve = if random.bool() { Resolve::All } else { Resolve::Newest };
             let query = ReadQuery { resolve, encoding: if random.bool() { Encoding::Text } else { Encoding::Base64 } };
-            let expected = SiblingJson::new(1 << 20).of("k", query, &siblings, &context);
-            assert_eq!(used.of("k", query, &siblings, &context), expected);
+            let encode = |_: &str, value: &ShownValue| Ok(Some(query.encoding.encode(value)));
+            let json =
+                |of: &SiblingJson| of.of("k", query, &siblings, &context, encode).expect("strings need no store");
+            assert_eq!(json(&used), json(&SiblingJson::new()));
         }
         assert_eq!(used.cache.len(), 1);
     }

@@ -8,9 +8,11 @@
 //! slow client costs no more than a fast one.
 
 mod change;
+mod collections;
 mod cursor;
 mod log;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +23,8 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
-use self::change::WatchedKeys;
+use self::change::{LoggedChange, WatchedKeys};
+use self::collections::CollectionReader;
 use self::cursor::Cursor;
 pub(super) use self::cursor::ProcessId;
 use self::log::ChangeBatch;
@@ -44,6 +47,9 @@ const GATHER: Duration = Duration::from_millis(10);
 
 /// Events are sent together in pieces of about this size.
 const PIECE_BYTES: usize = 64 << 10;
+
+/// How many watches may read collections at once.
+pub(super) const COLLECTION_READERS: usize = 4;
 
 refusals!(
     Refusals: query::REFUSALS, problem::OF_STORE,
@@ -199,23 +205,38 @@ impl WatchStream {
         let read = watched_log.after(node, position, view.position, &keys.prefix).await;
         // The error was logged already.
         let ChangeBatch { changes, end } = read.map_err(|_| StreamEnd::Failed)?.ok_or_else(|| self.lost())?;
-        let mut piece = Vec::new();
-        for event in changes.iter().filter_map(|change| change.event(&keys)) {
-            piece.extend_from_slice(&event);
-            if piece.len() >= PIECE_BYTES {
-                self.tell(std::mem::take(&mut piece).into(), events).await?;
+        let mut changes = VecDeque::from(changes);
+        while !changes.is_empty() {
+            let piece = self.next_piece(&mut changes).await.map_err(|_| StreamEnd::Failed)?;
+            if !piece.is_empty() {
+                self.tell(piece.into(), events).await?;
             }
         }
         self.cursor = end;
-        if !piece.is_empty() {
-            self.tell(piece.into(), events).await?;
-        } else if silent_until <= Instant::now() {
+        if self.last_sent + self.state.options.watch_keep_alive <= Instant::now() {
             self.tell(self.cursor_event(), events).await?;
         }
         if end.position() >= view.position {
             sleep_until(began + GATHER).await;
         }
         Ok(())
+    }
+
+    /// Takes the first changes, and returns their events. Collections are read on a blocking thread.
+    async fn next_piece(&self, changes: &mut VecDeque<Arc<LoggedChange>>) -> Result<Vec<u8>, Problem> {
+        if !changes.iter().any(|change| change.shows_collection(&self.keys)) {
+            return piece(changes, |change| Ok(change.event(&self.keys)));
+        }
+        let turn = self.state.collection_readers.clone().acquire_owned().await;
+        let (state, keys, mut rest) = (self.state.clone(), self.keys.clone(), std::mem::take(changes));
+        let read = blocking(move || {
+            let (_turn, snapshot) = (turn, state.node.snapshot()?);
+            let mut reader = CollectionReader::new(&*snapshot, state.node.cluster_time(), &state.options.limits);
+            Ok((piece(&mut rest, |change| change.event_with(&keys, &mut reader))?, rest))
+        });
+        let (events, rest) = read.await?;
+        *changes = rest;
+        Ok(events)
     }
 
     /// Returns why the log no longer contains the next op.
@@ -236,4 +257,18 @@ impl WatchStream {
         self.last_sent = Instant::now();
         Ok(())
     }
+}
+
+/// Takes changes until their events fill a piece.
+fn piece(
+    changes: &mut VecDeque<Arc<LoggedChange>>,
+    mut event: impl FnMut(&LoggedChange) -> Result<Option<Bytes>, Problem>,
+) -> Result<Vec<u8>, Problem> {
+    let mut piece = Vec::new();
+    while piece.len() < PIECE_BYTES
+        && let Some(change) = changes.pop_front()
+    {
+        piece.extend_from_slice(&event(&change)?.unwrap_or_default());
+    }
+    Ok(piece)
 }

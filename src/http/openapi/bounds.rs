@@ -37,6 +37,7 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
         "Bucket": {"type": "integer", "minimum": 0, "maximum": u8::MAX},
         "Dot": {"type": "string", "format": "dot", "examples": ["0.00c0ffee00c0ffee.7"]},
         "Cursor": {"type": "string", "format": "cursor", "examples": ["0"]},
+        "ElementCursor": {"type": "string", "format": "element-cursor"},
         "IdempotencyKey": {
             "type": "string", "format": "idempotency-key", "minLength": 1, "maxLength": 64, "pattern": "^[!-~]+$",
         },

@@ -33,7 +33,7 @@ use crate::http::common::params::IfNoneMatch;
 use crate::http::common::problem::Problem;
 use crate::http::common::view::NO_STORE;
 use crate::http::common::{headers, query, refusals, routes};
-use crate::http::data::{conflicts, delete_prefix, key, keys, read, read_many, set, watch};
+use crate::http::data::{conflicts, delete_prefix, elements, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
@@ -63,6 +63,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         key::delete,
         keys::keys,
         delete_prefix::delete_prefix,
+        elements::elements,
         watch::watch,
         conflicts::conflicts,
         fingerprint::fingerprint,
@@ -148,7 +149,8 @@ fn complete(operation: &mut Value) {
     if let Some(body) = operation.get_mut("requestBody") {
         body["required"] = true.into();
     }
-    let reads = ["read", "read_many", "keys", "conflicts"].iter().any(|read| operation["operationId"] == *read);
+    let reads =
+        ["read", "read_many", "keys", "elements", "conflicts"].iter().any(|read| operation["operationId"] == *read);
     for answer in operation["responses"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         if answer["headers"].get("Causal-Context").is_some() {
             if reads {

@@ -55,6 +55,8 @@ kinds! {
     BodyTooSlow REQUEST_TIMEOUT "body-too-slow" "The body took too long",
     TooManySiblings CONFLICT "too-many-siblings" "Too many siblings",
     NotACounter CONFLICT "not-a-counter" "The key holds a value that is not a counter",
+    NotACollection CONFLICT "not-a-collection" "The key holds no hash or set",
+    CollectionTooLarge CONFLICT "collection-too-large" "A hash or set is too large for one answer",
     NotSupportedYet CONFLICT "not-supported-yet" "A node runs an older release",
     CursorGone GONE "cursor-gone" "This node can't go on from the cursor",
     RequestTooLarge PAYLOAD_TOO_LARGE "request-too-large" "The request is too large",

@@ -1,17 +1,24 @@
 //! The `change` events of a watch.
+//!
+//! A client keeps each value of a key under a dot. A counter or a collection has several siblings, and the client holds
+//! it under the dot of one of them. So an entry that changes such a value names them all in `replaces`. If a write leaves
+//! a rest of such a value, the rest gets an entry of its own, with the dot of a sibling that stays.
 
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
 use serde::Serialize;
 
+use super::collections::{CollectionReader, CurrentCollection};
 use super::cursor::Cursor;
+use crate::causality::Dot;
 use crate::http::common::encoding::{EncodedValue, Encoding};
+use crate::http::common::problem::Problem;
 use crate::http::common::sse::{self, EventName};
 use crate::http::common::view::{time, trace_id};
 use crate::replica::Op;
 use crate::storage::{EntrySum, LogId};
-use crate::types::{DataType, Entry, ShownValue, Value};
+use crate::types::{CollectionType, Entry, ShownValue, Value};
 
 /// The keys that a watch reports.
 #[derive(Clone)]
@@ -35,7 +42,7 @@ pub(super) struct LoggedChange {
     sums: Vec<EntrySum>,
     /// The size of the op in the log.
     pub(super) bytes: usize,
-    /// The event with all entries of the op. Most watches that get one entry get all.
+    /// The event with all entries of the op, if it shows no collection. Most watches that get one entry get all.
     whole: OnceLock<Bytes>,
 }
 
@@ -48,9 +55,12 @@ struct ChangeView<'a> {
     entries: Vec<EntryView<'a>>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct EntryView<'a> {
     key: &'a str,
+    /// The dot under which the value stays, unless that is the op's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dot: Option<String>,
     value: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
@@ -60,7 +70,120 @@ struct EntryView<'a> {
     counter: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     map: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    set: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    too_large: bool,
     replaces: Vec<String>,
+}
+
+impl<'a> EntryView<'a> {
+    fn new(key: &'a str, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
+        Self { key, value: text, base64, too_large, ..Self::default() }
+    }
+
+    fn of_sum(key: &'a str, sum: EntrySum) -> Self {
+        let mut view = Self { counter: true, ..Self::new(key, Encoding::Text.encode(&ShownValue::Counter(sum.sum))) };
+        view.replace(sum.previous.iter().flatten());
+        view
+    }
+
+    fn of_collection(
+        entry: &'a Entry,
+        kind: CollectionType,
+        current: &CurrentCollection,
+        reader: &mut CollectionReader,
+    ) -> Result<Self, Problem> {
+        let value = current.shown.as_ref().map(|(collection, _)| reader.encode(&entry.key, collection)).transpose()?;
+        let mut view = Self {
+            expires_at: current.shown.as_ref().and_then(|(_, end)| *end).map(time),
+            map: kind == CollectionType::Hash,
+            set: kind == CollectionType::Set,
+            ..Self::new(&entry.key, value.unwrap_or_default())
+        };
+        view.replace(&current.earlier_heads);
+        Ok(view)
+    }
+
+    fn replace<'d>(&mut self, dots: impl IntoIterator<Item = &'d Dot>) {
+        for dot in dots.into_iter().map(Dot::to_string) {
+            if !self.replaces.contains(&dot) {
+                self.replaces.push(dot);
+            }
+        }
+    }
+}
+
+/// The entries of an event for one entry of an op.
+struct KeyEntries<'a> {
+    /// The value that the op wrote; `None` if it only removes.
+    written: Option<EntryView<'a>>,
+    /// What stays of the key's counter and collections.
+    rests: Vec<EntryView<'a>>,
+    replaces: Vec<Dot>,
+}
+
+impl<'a> KeyEntries<'a> {
+    fn new(entry: &'a Entry, sum: Option<EntrySum>) -> Self {
+        let (key, mut replaces) = (&*entry.key, entry.replaces.clone());
+        let written = match &entry.value {
+            // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
+            _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
+            Some(Value::String(string)) => {
+                Some(EntryView::new(key, Encoding::Text.encode(&ShownValue::String(string.clone()))))
+            }
+            _ => None,
+        };
+        if let Some(Value::Part(part)) = &entry.value {
+            replaces.extend(part.continues);
+        }
+        let rest = sum.filter(|_| !entry.is_add()).map(|sum| EntryView {
+            dot: sum.previous.map(|[latest, _]| latest.to_string()),
+            ..EntryView::of_sum(key, sum)
+        });
+        let written = written.map(|view| EntryView { expires_at: entry.expiry.end().map(time), ..view });
+        Self { written, rests: rest.into_iter().collect(), replaces }
+    }
+
+    fn add_collections(
+        &mut self,
+        entry: &'a Entry,
+        position: u64,
+        reader: &mut CollectionReader,
+    ) -> Result<(), Problem> {
+        for kind in changed_collections(entry) {
+            let current = reader.find(&entry.key, kind, position)?;
+            if entry.collection_type() == Some(kind) {
+                self.written = Some(EntryView::of_collection(entry, kind, &current, reader)?);
+            } else if let (Some(head), Some(_)) = (current.earlier_heads.last(), &current.shown) {
+                let rest = EntryView::of_collection(entry, kind, &current, reader)?;
+                self.rests.push(EntryView { dot: Some(head.to_string()), ..rest });
+            } else {
+                self.replaces.extend(current.earlier_heads);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the entries, the written value last. The removal of hidden elements has none.
+    fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
+        let Self { written, rests, replaces } = self;
+        let is_delete = rests.is_empty() && (entry.elements.is_empty() || !replaces.is_empty());
+        let last = written.or_else(|| is_delete.then(|| EntryView::new(&entry.key, EncodedValue::default())));
+        let first = views.len();
+        views.extend(rests.into_iter().chain(last));
+        if let Some(view) = views[first..].last_mut() {
+            view.replace(&replaces);
+        }
+    }
+}
+
+/// Iterates over the types of the collections that an entry writes, or of which it removes elements.
+fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
+    let is_changed = |kind: &CollectionType| {
+        entry.collection_type() == Some(*kind) || entry.elements.iter().any(|element| element.name.kind() == *kind)
+    };
+    CollectionType::ALL.into_iter().filter(is_changed)
 }
 
 impl LoggedChange {
@@ -77,51 +200,65 @@ impl LoggedChange {
         Cursor::Behind { position: self.position, dot: self.op.dot, log: self.log }
     }
 
-    /// Returns the event for a watch; `None` if the op changes no value of its keys.
+    /// Whether the event for a watch needs [`Self::event_with`].
+    pub(super) fn shows_collection(&self, keys: &WatchedKeys) -> bool {
+        self.watched(keys).any(|(_, entry)| changed_collections(entry).next().is_some())
+    }
+
+    /// Returns the event for a watch that shows no collection; `None` if the op changes no value of its keys.
     pub(super) fn event(&self, keys: &WatchedKeys) -> Option<Bytes> {
-        let changes = (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch());
-        let watched = changes.clone().filter(|(_, entry)| keys.contains(&entry.key));
-        match watched.clone().count() {
+        let event = || {
+            let mut views = Vec::new();
+            self.watched(keys).for_each(|(index, entry)| self.key_entries(index, entry).finish(entry, &mut views));
+            self.encode(views)
+        };
+        match self.watched(keys).count() {
             0 => None,
-            all if all == changes.count() => Some(self.whole.get_or_init(|| self.of(watched)).clone()),
-            _ => Some(self.of(watched)),
+            all if all == self.changes().count() => Some(self.whole.get_or_init(event).clone()),
+            _ => Some(event()),
         }
     }
 
-    fn entry_view<'a>(&self, index: u32, entry: &'a Entry) -> EntryView<'a> {
-        let sum = self.sums.binary_search_by_key(&index, |sum| sum.entry).ok().map(|at| self.sums[at]);
-        let mut replaces = entry.replaces.clone();
-        replaces.extend(sum.and_then(|sum| sum.previous).into_iter().flatten());
-        replaces.dedup();
-        // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
-        let written = || entry.value.as_ref().filter(|_| !entry.is_add())?.show();
-        let value = sum.map(|sum| ShownValue::Counter(sum.sum)).or_else(written);
-        let EncodedValue { text, base64 } = value.map(|value| Encoding::Text.encode(&value)).unwrap_or_default();
-        EntryView {
-            key: &entry.key,
-            value: text,
-            base64,
-            expires_at: entry
-                .expiry
-                .end()
-                .filter(|_| !entry.value.as_ref().is_some_and(Value::has_only_marks))
-                .map(time),
-            counter: sum.is_some(),
-            map: entry.value.as_ref().is_some_and(|value| value.data_type() == DataType::Map),
-            replaces: replaces.iter().map(|dot| dot.to_string()).collect(),
+    /// Like [`Self::event`], for any watch. It may read for long.
+    pub(super) fn event_with(
+        &self,
+        keys: &WatchedKeys,
+        reader: &mut CollectionReader,
+    ) -> Result<Option<Bytes>, Problem> {
+        if !self.shows_collection(keys) {
+            return Ok(self.event(keys));
         }
+        reader.begin_event();
+        let mut views = Vec::new();
+        for (index, entry) in self.watched(keys) {
+            let mut entries = self.key_entries(index, entry);
+            entries.add_collections(entry, self.position, reader)?;
+            entries.finish(entry, &mut views);
+        }
+        Ok((!views.is_empty()).then(|| self.encode(views)))
     }
 
-    /// Returns the event with these entries, each with its index in the op.
-    fn of<'a>(&self, entries: impl Iterator<Item = (u32, &'a Entry)>) -> Bytes {
+    /// Iterates over the entries that are no touches, each with its index in the op.
+    fn changes(&self) -> impl Iterator<Item = (u32, &Entry)> {
+        (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch())
+    }
+
+    fn watched(&self, keys: &WatchedKeys) -> impl Iterator<Item = (u32, &Entry)> {
+        self.changes().filter(|(_, entry)| keys.contains(&entry.key))
+    }
+
+    fn key_entries<'a>(&self, index: u32, entry: &'a Entry) -> KeyEntries<'a> {
+        KeyEntries::new(entry, self.sums.binary_search_by_key(&index, |sum| sum.entry).ok().map(|at| self.sums[at]))
+    }
+
+    fn encode(&self, entries: Vec<EntryView>) -> Bytes {
         let op = &self.op;
-        let entries = entries.map(|(index, entry)| self.entry_view(index, entry));
         let view = ChangeView {
             dot: op.dot.to_string(),
             node: op.dot.origin.node.0,
             written_at: time(op.hlc.wall()),
             trace_id: trace_id(op),
-            entries: entries.collect(),
+            entries,
         };
         sse::event(EventName::Change, Some(&self.cursor()), &view)
     }

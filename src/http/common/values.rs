@@ -1,0 +1,105 @@
+//! Loads the values of an answer. A string or a counter comes with its key. A collection does not: its elements are
+//! records of their own, which are read here, from the same snapshot.
+
+use std::borrow::Cow;
+
+use super::encoding::{EncodedValue, Encoding};
+use super::problem::{Kind, Problem};
+use super::routes;
+use super::view::{KeySiblings, Resolve, ValueBudget};
+use crate::causality::WallMs;
+use crate::storage::Snapshot;
+use crate::types::{Collection, CollectionType, ShownValue, Siblings};
+
+/// Reads the values of one answer, within its limit of bytes. With a collection it may read for long, so it then belongs
+/// on a blocking thread.
+pub(crate) struct ValueReader<'a> {
+    snapshot: &'a dyn Snapshot,
+    /// Cluster time.
+    now: WallMs,
+    max_bytes: usize,
+    room: ValueBudget,
+    /// Finding a collection too large costs as much as a full answer, so an answer does it only once.
+    has_met_too_large: bool,
+}
+
+impl<'a> ValueReader<'a> {
+    pub(crate) fn new(snapshot: &'a dyn Snapshot, now: WallMs, max_bytes: usize) -> Self {
+        Self { snapshot, now, max_bytes, room: ValueBudget::new(max_bytes), has_met_too_large: false }
+    }
+
+    /// Returns the values that clients see of a key.
+    pub(crate) fn read(&self, key: &str) -> Result<Siblings<ShownValue>, Problem> {
+        self.show(key, &self.snapshot.siblings(key)?)
+    }
+
+    /// Returns the values that clients see of stored siblings. An empty collection is no value.
+    pub(crate) fn show(&self, key: &str, stored: &Siblings) -> Result<Siblings<ShownValue>, Problem> {
+        let shown = stored.show(self.now);
+        if !has_collection(&shown) {
+            return Ok(shown);
+        }
+        let mut values = Vec::with_capacity(shown.len());
+        for sibling in shown.iter() {
+            match &sibling.value {
+                ShownValue::Collection(collection) if collection.is_empty(key, self.snapshot.records())? => {}
+                _ => values.push(sibling.clone()),
+            }
+        }
+        Ok(Siblings::new(values))
+    }
+
+    /// Encodes a value of the key. Returns `None` if the answer has no room left for it; the first value always has room.
+    pub(crate) fn encode(
+        &mut self,
+        key: &str,
+        value: &ShownValue,
+        encoding: Encoding,
+    ) -> Result<Option<EncodedValue>, Problem> {
+        let ShownValue::Collection(collection) = value else {
+            return Ok(self.room.takes(value.size()).then(|| encoding.encode(value)));
+        };
+        if self.has_met_too_large {
+            return Ok(None);
+        }
+        let packed = collection.to_msgpack(key, self.snapshot.records(), self.max_bytes)?;
+        self.has_met_too_large = packed.is_none();
+        let fits = self.room.takes(packed.as_ref().map_or(0, Vec::len));
+        Ok(fits.then(|| EncodedValue::of_collection(packed.as_deref())))
+    }
+
+    /// Encodes the siblings of a key. Returns `None` if the answer has no room left for any of them.
+    pub(crate) fn siblings<'k>(
+        &mut self,
+        key: Cow<'k, str>,
+        siblings: &Siblings<ShownValue>,
+        resolve: Resolve,
+        encoding: Encoding,
+    ) -> Result<Option<KeySiblings<'k>>, Problem> {
+        KeySiblings::new(key, siblings, resolve, encoding, |key, value| self.encode(key, value, encoding))
+    }
+
+    /// Returns a collection in MessagePack, or refuses it if it is too large.
+    pub(crate) fn msgpack(&self, key: &str, collection: &Collection) -> Result<Vec<u8>, Problem> {
+        collection.to_msgpack(key, self.snapshot.records(), self.max_bytes)?.ok_or_else(|| self.too_large(key))
+    }
+
+    /// Returns the refusal of a collection that no answer can hold.
+    pub(crate) fn too_large(&self, key: &str) -> Problem {
+        let (limit, route) = (self.max_bytes, routes::ELEMENTS);
+        let detail =
+            format!("the collection has more than {limit} bytes; read it page by page with GET {route}?key=KEY");
+        Problem::new(Kind::CollectionTooLarge, detail).about(key).with("limit", limit)
+    }
+}
+
+pub(crate) fn has_collection(siblings: &Siblings<ShownValue>) -> bool {
+    siblings.iter().any(|sibling| collection_type(&sibling.value).is_some())
+}
+
+pub(crate) fn collection_type(value: &ShownValue) -> Option<CollectionType> {
+    match value {
+        ShownValue::Collection(collection) => Some(collection.kind),
+        ShownValue::String(_) | ShownValue::Counter(_) => None,
+    }
+}

@@ -1,0 +1,187 @@
+//! `GET /elements`: the fields of a hash or the members of a set, a page at a time.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::session::{self, RequestSession};
+use super::{DataState, SharedDataState, paging};
+use crate::http::common::access::KeyAccess;
+use crate::http::common::encoding::Encoding;
+use crate::http::common::params::{PageOfElements, SessionHeaders};
+use crate::http::common::problem::{self, Kind, Problem};
+use crate::http::common::query;
+use crate::http::common::refusals::refusals;
+use crate::http::common::values::ValueReader;
+use crate::http::common::view::{self, IncomingTransfer, Resolve, ValueBudget};
+use crate::types::{CollectionType, Element, Name, NameRange, ShownValue};
+
+/// A page of the elements of a hash or a set.
+#[derive(Default, Serialize, ToSchema)]
+struct ElementsPage<'a> {
+    /// `hash` or `set`; `null` if the key has no value.
+    #[serde(rename = "type")]
+    #[schema(required)]
+    kind: Option<&'static str>,
+    /// How many elements the whole collection has.
+    count: u64,
+    /// When the collection expires; missing if it never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, format = DateTime)]
+    expires_at: Option<String>,
+    elements: Vec<ElementView>,
+    context: &'a str,
+    /// The value of `after` for the next page; `null` on the last page.
+    #[schema(required)]
+    next: Option<String>,
+}
+
+/// A field of a hash, or a member of a set. A member has only a name.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ElementOfPage)]
+struct ElementView {
+    /// The name, unless `name_base64` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    name: Option<Arc<str>>,
+    /// The name in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    name_base64: Option<String>,
+    /// The value of a field, unless `base64` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    value: Option<Arc<str>>,
+    /// The value of a field in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    base64: Option<String>,
+}
+
+impl ElementView {
+    fn new(kind: CollectionType, element: &Element, encoding: Encoding) -> Self {
+        let name = encoding.encode_bytes(&element.name);
+        let value = match kind {
+            CollectionType::Hash => encoding.encode_bytes(&element.value),
+            CollectionType::Set => Default::default(),
+        };
+        Self { name: name.text, name_base64: name.base64, value: value.text, base64: value.base64 }
+    }
+}
+
+/// The page that a client asks for.
+struct ElementQuery {
+    key: String,
+    /// `None` selects the newest collection of the key.
+    kind: Option<CollectionType>,
+    after: Option<Name>,
+    limit: usize,
+    encoding: Encoding,
+}
+
+refusals!(
+    Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE,
+    &[Kind::MissingKey, Kind::BadParameter, Kind::NotACollection]
+);
+
+/// Read the elements of a hash or a set
+///
+/// Each page is as of one instant, but not all pages are as of the same. A page is also limited in bytes.
+#[utoipa::path(
+    get, path = "/elements", operation_id = "elements", tag = "data",
+    params(PageOfElements, SessionHeaders),
+    responses(
+        (
+            status = 200,
+            description = "A page; it is empty if the key has no value",
+            headers(("Causal-Context" = String, description = "The causal context to send with the next request")),
+            body = ElementsPage,
+        ),
+        Refusals,
+    ),
+)]
+pub(super) async fn elements(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
+    let [key, kind, after, limit, values] =
+        query::params(request.uri().query(), ["key", "type", "after", "limit", "values"])?;
+    let missing = || Problem::new(Kind::MissingKey, "a read of elements needs a key: /elements?key=KEY");
+    let key = key.filter(|key| !key.is_empty()).ok_or_else(missing)?.into_owned();
+    KeyAccess::of(request.extensions()).to_key(&key)?;
+    let kind = kind.as_deref().map(type_of_parameter).transpose()?;
+    let after = after.as_deref().map(|after| name_of_cursor(after, kind)).transpose()?;
+    let query = ElementQuery {
+        key,
+        kind: kind.or(after.as_ref().map(Name::kind)),
+        after,
+        limit: paging::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
+        encoding: Encoding::of(values.as_deref())?,
+    };
+    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
+    state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, query)).await
+}
+
+fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
+    let ElementQuery { key, kind, after, limit, encoding } = query;
+    let transfer = IncomingTransfer::of(&state.node);
+    let (snapshot, max_bytes) = (state.node.snapshot()?, state.options.limits.answer_bytes);
+    let context = state.contexts.of(snapshot.vector());
+    let mut page = ElementsPage { context: &context.text, ..ElementsPage::default() };
+    let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read(&key)?;
+    if siblings.is_empty() {
+        return Ok(view::json_of_state(transfer, &page, page.context));
+    }
+    let wanted = Resolve::Newest.ordered(&siblings).into_iter().find_map(|sibling| match &sibling.value {
+        ShownValue::Collection(it) if kind.is_none_or(|kind| kind == it.kind) => Some((it, sibling.expiry)),
+        _ => None,
+    });
+    let (collection, expiry) = wanted.ok_or_else(|| {
+        let detail = format!("the key has a value, but no {}", kind.map_or("hash or set", type_name));
+        Problem::new(Kind::NotACollection, detail).about(&key)
+    })?;
+    page.kind = Some(type_name(collection.kind));
+    page.count = collection.len(&key, snapshot.records())?;
+    page.expires_at = expiry.end().map(view::time);
+
+    let range = after.into_iter().fold(NameRange::of(collection.kind), NameRange::after);
+    let (mut room, mut last) = (ValueBudget::new(max_bytes), None);
+    for element in collection.elements(&key, snapshot.records(), &range) {
+        let element = element?;
+        if page.elements.len() == limit || !room.takes(element.name.len() + element.value.len()) {
+            page.next = last.as_ref().map(cursor);
+            break;
+        }
+        page.elements.push(ElementView::new(collection.kind, &element, encoding));
+        last = Some(element.address);
+    }
+    Ok(view::json_of_state(transfer, &page, page.context))
+}
+
+fn type_name(kind: CollectionType) -> &'static str {
+    match kind {
+        CollectionType::Hash => "hash",
+        CollectionType::Set => "set",
+    }
+}
+
+fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
+    match text {
+        "hash" => Ok(CollectionType::Hash),
+        "set" => Ok(CollectionType::Set),
+        other => Err(query::bad_value("type", other, "hash or set")),
+    }
+}
+
+/// A cursor is the address of an element. It is short however long the name is, and it includes the type.
+fn cursor(name: &Name) -> String {
+    URL_SAFE_NO_PAD.encode(name.as_bytes())
+}
+
+fn name_of_cursor(text: &str, kind: Option<CollectionType>) -> Result<Name, Problem> {
+    let name = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| Name::from_bytes(&bytes));
+    let name = name.filter(|name| !name.is_clearing() && kind.is_none_or(|kind| kind == name.kind()));
+    name.ok_or_else(|| query::bad_value("after", text, "the value of 'next' in a page of the same type"))
+}

@@ -1,0 +1,79 @@
+//! The hashes and sets in the events of a watch. An op has only the elements that it changed, so an event shows the
+//! collection as the store has it when the event is made.
+
+use std::collections::BTreeMap;
+
+use crate::causality::{Dot, WallMs};
+use crate::http::common::encoding::EncodedValue;
+use crate::http::common::options::HttpLimits;
+use crate::http::common::problem::Problem;
+use crate::http::common::view::ValueBudget;
+use crate::storage::Snapshot;
+use crate::types::{Collection, CollectionType, Key, ShownValue, Sibling, Value};
+
+/// An element counts at least so many bytes for the limit, so that no event reads a very long collection.
+const MIN_ELEMENT_BYTES: usize = 16;
+
+/// Reads collections from one snapshot, each only once.
+pub(super) struct CollectionReader<'a> {
+    snapshot: &'a dyn Snapshot,
+    now: WallMs,
+    /// Every write to a collection sends all of it, so its limit is that of one value.
+    max_bytes: usize,
+    max_event_bytes: usize,
+    /// For the collections of the present event.
+    room: ValueBudget,
+    encoded: BTreeMap<(Key, CollectionType), EncodedValue>,
+}
+
+/// What a key holds of one type of collection.
+pub(super) struct CurrentCollection {
+    /// The dots under which a client may hold the collection from before the op, in order of arrival.
+    pub(super) earlier_heads: Vec<Dot>,
+    /// The collection and its expiry; `None` if readers see none.
+    pub(super) shown: Option<(Collection, Option<WallMs>)>,
+}
+
+impl<'a> CollectionReader<'a> {
+    pub(super) fn new(snapshot: &'a dyn Snapshot, now: WallMs, limits: &HttpLimits) -> Self {
+        let (max_bytes, max_event_bytes) = (limits.value_bytes, limits.answer_bytes);
+        let room = ValueBudget::new(max_event_bytes);
+        Self { snapshot, now, max_bytes, max_event_bytes, room, encoded: BTreeMap::new() }
+    }
+
+    pub(super) fn begin_event(&mut self) {
+        self.room = ValueBudget::new(self.max_event_bytes);
+    }
+
+    /// Returns the collection for the event of the op at `position` in the log.
+    pub(super) fn find(&self, key: &str, kind: CollectionType, position: u64) -> Result<CurrentCollection, Problem> {
+        let stored = self.snapshot.siblings(key)?;
+        let is_head =
+            |it: &&Sibling| it.value.collection_type() == Some(kind) && !matches!(it.value, Value::Renewal(_));
+        let earlier_heads = stored.iter().filter(is_head).filter(|it| it.arrival < position).map(|it| it.dot).collect();
+        let shown = stored.show(self.now).iter().find_map(|sibling| match &sibling.value {
+            ShownValue::Collection(it) if it.kind == kind => Some((it.clone(), sibling.expiry.end())),
+            _ => None,
+        });
+        let is_empty = shown.as_ref().map_or(Ok(true), |(it, _)| it.is_empty(key, self.snapshot.records()))?;
+        Ok(CurrentCollection { earlier_heads, shown: shown.filter(|_| !is_empty) })
+    }
+
+    /// Encodes a collection, or marks it as too large for the event.
+    pub(super) fn encode(&mut self, key: &Key, collection: &Collection) -> Result<EncodedValue, Problem> {
+        let (too_large, id) = (EncodedValue::of_collection(None), (key.clone(), collection.kind));
+        if self.room.is_spent() {
+            return Ok(too_large);
+        }
+        if !self.encoded.contains_key(&id) {
+            let records = self.snapshot.records();
+            let is_short = collection.len(key, records)? <= (self.max_bytes / MIN_ELEMENT_BYTES) as u64;
+            let packed = if is_short { collection.to_msgpack(key, records, self.max_bytes)? } else { None };
+            self.encoded.insert(id.clone(), EncodedValue::of_collection(packed.as_deref()));
+        }
+        let value = &self.encoded[&id];
+        // The limit also bounds the time for an event, so a collection that was read in vain counts, too.
+        let bytes = if value.too_large { self.max_bytes } else { value.base64.as_ref().map_or(0, String::len) };
+        Ok(if self.room.takes(bytes) { value.clone() } else { too_large })
+    }
+}
