@@ -20,7 +20,7 @@ pub use stream::BackupStream;
 use crate::format::FormatError;
 use crate::format::backup::{BackupHead, BackupPart, BackupReader};
 use crate::storage::OpenError;
-use crate::types::{Key, Siblings};
+use crate::types::{Address, Siblings};
 
 /// The media type of a backup.
 pub const CONTENT_TYPE: &str = crate::format::backup::CONTENT_TYPE;
@@ -121,7 +121,7 @@ struct BackupCheck {
 /// The parts of a backup that a restore needs.
 enum BackupRecord<'a> {
     Head(&'a BackupHead),
-    Keys(Vec<(Key, Siblings)>),
+    Keys(Vec<(Address, Siblings)>),
 }
 
 impl BackupCheck {

@@ -1,22 +1,68 @@
-//! Cluster time for readers, and the task that removes expired values. The task only finds the keys; the replica checks
+//! Cluster time for readers, and the task that removes expired values. The task only finds the records; the replica checks
 //! each again. A removal is a write like any other, so it pauses while the node is drained, overloaded or out of space.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::NodeHandle;
+use super::{NodeHandle, SubmitError};
 use crate::causality::WallMs;
-use crate::replica::{MonoMs, Replaces, Write};
-use crate::storage::StorageError;
-use crate::types::{Change, Key, MinProtocol};
+use crate::replica::{MonoMs, Replaces, Write, WriteError};
+use crate::storage::Snapshot;
+use crate::types::{Change, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The limits of one op. Clients' writes wait while the owner reads its keys.
 const MAX_KEYS: usize = 256;
-const MAX_KEY_BYTES: usize = 256 << 10;
+const MAX_ELEMENTS: usize = 2_048;
+const MAX_BYTES: usize = 256 << 10;
+/// The most bytes of values that the owner reads for one op.
+const MAX_READ_BYTES: usize = 16 << 20;
+
+/// Keys that are due, as one snapshot shows them. Their garbage may take several ops.
+struct GarbageSearch {
+    snapshot: Arc<dyn Snapshot>,
+    horizon: Horizon,
+    keys: VecDeque<Key>,
+    /// The elements of the first key that are not searched yet.
+    rest: NameRange,
+}
+
+impl GarbageSearch {
+    /// Returns the changes of the next op.
+    fn next_changes(&mut self) -> Result<Vec<(Key, Change)>, Unreadable> {
+        let (mut changes, records) = (Vec::new(), self.snapshot.records());
+        let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
+        while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
+            let garbage = records.siblings(&key)?.garbage(self.horizon);
+            let mut names: Vec<Name> = Vec::new();
+            for record in garbage.concerns_elements().then(|| records.elements(&key, &self.rest)).into_iter().flatten()
+            {
+                let (name, record) = record?;
+                if !garbage.has(&name, &record) {
+                    continue;
+                }
+                (elements, bytes) = (elements + 1, bytes + name.as_bytes().len());
+                read_bytes += record.iter().map(|sibling| sibling.size()).sum::<usize>();
+                names.push(name.clone());
+                if elements >= MAX_ELEMENTS || bytes >= MAX_BYTES || read_bytes >= MAX_READ_BYTES {
+                    self.rest = NameRange::ALL.after(name);
+                    changes.push((key, Change::RemoveExpired(names)));
+                    return Ok(changes);
+                }
+            }
+            bytes += key.len();
+            changes.push((key, Change::RemoveExpired(names)));
+            self.keys.pop_front();
+            self.rest = NameRange::ALL;
+        }
+        Ok(changes)
+    }
+}
 
 impl NodeHandle {
     /// Returns the time by which values expire; see [`Siblings::show`](crate::types::Siblings::show).
@@ -32,34 +78,38 @@ impl NodeHandle {
         }
     }
 
-    /// Removes one batch of the values that are due. Returns whether more may be due.
+    /// Removes the garbage of one batch of keys. Returns whether more may be due.
     async fn remove_expired(&self) -> bool {
         let node = self.clone();
         // The store notes a damaged record, and the owner logs it.
-        let Ok(Ok(mut keys)) = spawn_blocking(move || node.due_keys()).await else { return false };
-        if keys.is_empty() {
-            return false;
+        let Ok(Ok(Some(mut search))) = spawn_blocking(move || node.begin_search()).await else { return false };
+        let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
+        while !search.keys.is_empty() {
+            let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
+            let Ok(Ok((continued, entries))) = found else { return false };
+            search = continued;
+            match self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await {
+                Ok(_) => has_removed = true,
+                Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
+                // The search can't go on: it would end a clearing before all that it hides is removed.
+                Err(error) => {
+                    tracing::debug!(%error, "no expired values were removed");
+                    return false;
+                }
+            }
         }
-        let mut bytes = 0;
-        keys.retain(|key| {
-            bytes += key.len();
-            bytes <= MAX_KEY_BYTES
-        });
-        let is_full = keys.len() == MAX_KEYS || bytes > MAX_KEY_BYTES;
-        let entries = keys.into_iter().map(|key| (key, Change::RemoveExpired)).collect();
-        let written = self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await;
-        written.inspect_err(|error| tracing::debug!(%error, "no expired values were removed")).is_ok() && is_full
+        is_full && has_removed
     }
 
-    fn due_keys(&self) -> Result<Vec<Key>, StorageError> {
-        let mut keys = Vec::new();
-        if self.shared.storage.versions().held == MinProtocol::V1 {
-            return Ok(keys);
-        }
-        let snapshot = self.snapshot()?;
-        for through in self.view().due_removals(self.members().own) {
+    fn begin_search(&self) -> Result<Option<GarbageSearch>, Unreadable> {
+        let view = self.view();
+        let Some(horizon) = view.horizon.filter(|_| self.shared.storage.versions().held > MinProtocol::V1) else {
+            return Ok(None);
+        };
+        let (snapshot, mut keys) = (self.snapshot()?, VecDeque::new());
+        for through in view.due_removals(self.members().own) {
             keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
         }
-        Ok(keys)
+        Ok(Some(GarbageSearch { snapshot, horizon, keys, rest: NameRange::ALL }))
     }
 }

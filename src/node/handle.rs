@@ -21,7 +21,7 @@ use super::versions::OlderPeer;
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{AcceptedWrite, Input, LinkId, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError};
 use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
-use crate::types::{Change, Key, Value};
+use crate::types::{Change, Entry, Key};
 
 /// The members of the cluster by this node's configuration.
 #[derive(Clone, Debug)]
@@ -136,7 +136,7 @@ impl NodeHandle {
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
         let entries = push.ops.iter().flat_map(|op| &op.entries);
-        let bytes = entries.map(|entry| size(&entry.key, entry.value.as_ref())).sum();
+        let bytes = entries.map(Entry::size).sum();
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
@@ -208,9 +208,5 @@ impl NodeHandle {
 }
 
 pub(super) fn size_of_changes(changes: &[(Key, Change)]) -> usize {
-    changes.iter().map(|(key, change)| size(key, change.value())).sum()
-}
-
-fn size(key: &Key, value: Option<&Value>) -> usize {
-    key.len() + value.map_or(0, Value::size)
+    changes.iter().map(|(key, change)| key.len() + change.size()).sum()
 }

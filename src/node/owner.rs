@@ -136,6 +136,7 @@ impl Owner {
     }
 
     fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
+        self.replica.set_writable(self.peer_versions.writable(now.mono, || self.storage.versions().held));
         let request = self.name_request();
         self.waiting.writes.insert(request, waiting);
         self.feed_at(now, Input::Write { request, write });

@@ -8,10 +8,10 @@ use tokio::sync::oneshot;
 use super::admission::Permit;
 use super::command::Command;
 use super::handle::{NodeHandle, SubmitError, size_of_changes};
-use crate::causality::{Dot, Hlc, WallMs};
+use crate::causality::{Dot, WallMs};
 use crate::replica::{Replaces, StagedState, TraceContext, Write, WriteError};
 use crate::storage::{Snapshot, StorageError};
-use crate::types::{Change, Key, Siblings};
+use crate::types::{Change, Key, KeyStates};
 
 /// Runs on a writer thread, and returns the write to stage, if any.
 pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
@@ -26,19 +26,17 @@ pub struct KeyReader<'a> {
 }
 
 impl KeyReader<'_> {
-    pub fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
-        let stored = || self.snapshot.siblings(key);
-        self.staged.map_or_else(stored, |staged| staged.siblings(key, stored))
+    /// Calls `read` with all records.
+    pub fn with_records<T>(&self, read: impl FnOnce(&dyn KeyStates) -> T) -> T {
+        match self.staged {
+            Some(staged) => read(&staged.over(self.snapshot.records())),
+            None => read(self.snapshot.records()),
+        }
     }
 
     /// Iterates over the keys that may differ from the snapshot.
     pub fn staged_keys(&self) -> impl Iterator<Item = &Key> {
         self.staged.into_iter().flat_map(StagedState::keys)
-    }
-
-    /// Returns the clock reading of the next op, in a transaction.
-    pub fn hlc(&self) -> Hlc {
-        self.staged.map_or(Hlc::default(), |staged| staged.hlc)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::NodeHandle;
 use crate::causality::NodeId;
-use crate::replica::{LinkView, View};
+use crate::replica::{LinkView, MonoMs, View};
 use crate::storage::StoredVersions;
 use crate::types::{Change, Key, MinProtocol};
 
@@ -18,7 +18,8 @@ const NEW_CLUSTER_WAIT: Duration = Duration::from_secs(10);
 /// A configured peer is not known to speak the version that a write needs. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "binary values, expiry and counters need the new release on every node, but {} at {address} {}",
+    "{} need the new release on every node, but {} at {address} {}",
+    if *needed > MinProtocol::V3 { "sets" } else { "binary values, expiry and counters" },
     node.map_or("the node".to_owned(), |node| format!("node {node}")),
     if *was_heard { "runs an older one: upgrade it" } else { "has not answered yet: start it, or remove it" },
 )]
@@ -26,6 +27,7 @@ pub struct OlderPeer {
     pub node: Option<NodeId>,
     pub address: String,
     was_heard: bool,
+    needed: MinProtocol,
 }
 
 impl NodeHandle {
@@ -52,15 +54,19 @@ fn check(
     uptime: Duration,
 ) -> Result<(), OlderPeer> {
     let known = last_spoken(&stored.peers, addresses, links);
-    let unheard_are_current = stored.began_empty && (!known.is_empty() || uptime >= NEW_CLUSTER_WAIT);
+    let unheard_are_current = are_unheard_current(stored.began_empty, &known, uptime);
     let is_current = |newest: &u32| *newest >= needed as u32;
     for (address, link) in addresses.iter().zip(links) {
         let version = known.get(address);
         if !version.map_or(unheard_are_current, is_current) {
-            return Err(OlderPeer { node: link.node, address: address.clone(), was_heard: version.is_some() });
+            return Err(OlderPeer { node: link.node, address: address.clone(), was_heard: version.is_some(), needed });
         }
     }
     Ok(())
+}
+
+fn are_unheard_current(began_empty: bool, known: &BTreeMap<String, u32>, uptime: Duration) -> bool {
+    began_empty && (!known.is_empty() || uptime >= NEW_CLUSTER_WAIT)
 }
 
 /// Returns the version that each configured peer last spoke, since the start or else before it.
@@ -74,11 +80,20 @@ pub(super) struct PeerVersions {
     addresses: Arc<[String]>,
     known: BTreeMap<String, u32>,
     is_stored: bool,
+    began_empty: bool,
 }
 
 impl PeerVersions {
     pub(super) fn new(addresses: Arc<[String]>, stored: StoredVersions) -> Self {
-        Self { addresses, known: stored.peers, is_stored: true }
+        Self { addresses, known: stored.peers, is_stored: true, began_empty: stored.began_empty }
+    }
+
+    /// Returns the protocol in whose forms counters and hashes are written, by the same rule as
+    /// [`check_peers_can_read`](NodeHandle::check_peers_can_read). `held` is that of [`StoredVersions`].
+    pub(super) fn writable(&self, uptime: MonoMs, held: impl FnOnce() -> MinProtocol) -> MinProtocol {
+        let unheard_are_current = are_unheard_current(self.began_empty, &self.known, Duration::from_millis(uptime.0));
+        let is_current = |at| self.known.get(at).map_or(unheard_are_current, |it| *it >= MinProtocol::V4 as u32);
+        if self.addresses.iter().all(is_current) { MinProtocol::V4 } else { held().max(MinProtocol::V3) }
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {

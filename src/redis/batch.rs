@@ -18,7 +18,7 @@ use crate::budget::Lease;
 use crate::causality::Dot;
 use crate::node::KeyReader;
 use crate::replica::TraceContext;
-use crate::types::{Change, Key, Keyspace, KeyspaceError, KeyspaceLimits};
+use crate::types::{Change, Key, KeyStates, Keyspace, KeyspaceLimits};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);
@@ -73,11 +73,14 @@ impl CommandBatch {
     }
 
     fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
+        reader.with_records(|records| self.run_on(reader, records))
+    }
+
+    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
         let Self { server, steps, range, session } = self;
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
-        let read = |key: &str| reader.siblings(key).map_err(|error| KeyspaceError::Unreadable(error.to_string()));
-        let (keys, replies) = (Keyspace::new(&read, limits, reader.now, reader.hlc()), ReplyBuffer::new(answer_bytes));
+        let (keys, replies) = (Keyspace::new(records, limits, reader.now), ReplyBuffer::new(answer_bytes));
         let mut runner = StepRunner { server: &server, session, keys, reader, replies };
         // On a writer thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;

@@ -1,10 +1,8 @@
-//! The cursors of `SCAN`. A scan continues after a key, but libraries need a number, so the node remembers the key for each
+//! The cursors of scans. A scan continues after a key or an element, but libraries need a number, so the node remembers its bytes for each
 //! number that it gave out. Connections share the numbers, because a pool may continue a scan on another one.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-use crate::types::Key;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Beyond this, the oldest cursors are forgotten.
 const MAX_BYTES: usize = 8 << 20;
@@ -15,7 +13,7 @@ pub(super) struct ScanCursors(Mutex<CursorQueue>);
 struct CursorQueue {
     /// The cursor of the first key.
     first: u64,
-    keys: VecDeque<Key>,
+    keys: VecDeque<Arc<[u8]>>,
     bytes: usize,
 }
 
@@ -26,7 +24,7 @@ impl ScanCursors {
         Self(Mutex::new(CursorQueue { first, keys: VecDeque::new(), bytes: 0 }))
     }
 
-    pub(super) fn remember(&self, key: Key) -> u64 {
+    pub(super) fn remember(&self, key: Arc<[u8]>) -> u64 {
         let mut queue = self.lock();
         queue.bytes += CURSOR_BYTES + key.len();
         while queue.bytes > MAX_BYTES
@@ -39,7 +37,7 @@ impl ScanCursors {
         queue.first + queue.keys.len() as u64 - 1
     }
 
-    pub(super) fn find(&self, cursor: u64) -> Option<Key> {
+    pub(super) fn find(&self, cursor: u64) -> Option<Arc<[u8]>> {
         let queue = self.lock();
         queue.keys.get(usize::try_from(cursor.checked_sub(queue.first)?).ok()?).cloned()
     }

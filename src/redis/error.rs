@@ -84,7 +84,6 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),
-                Limit::MapBytes => over_limit(most, "bytes in a hash", "CAUSEWAY_MAX_VALUE_BYTES"),
                 Limit::OpKeys => over_limit(most, "keys in one write", "CAUSEWAY_MAX_ENTRIES"),
                 Limit::OpBytes => over_limit(most, "bytes in one write", "CAUSEWAY_MAX_REQUEST_BYTES"),
             },

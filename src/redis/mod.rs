@@ -51,7 +51,7 @@ const MAX_SCANS: usize = 4;
 pub struct RedisLimits {
     /// Bytes of a written key.
     pub key_bytes: usize,
-    /// Bytes of a written value, or of a whole hash.
+    /// Bytes of a written value, and of the name or the value of an element.
     pub value_bytes: usize,
     /// Bytes of a command, of the commands of a transaction, and of an op.
     pub request_bytes: usize,

@@ -1,22 +1,11 @@
 //! Numbers as Redis reads and prints them.
 
 use super::error::{Result, error};
+pub(super) use crate::types::whole_number as integer;
 
 /// Redis prints sums with so many decimal places.
 const PLACES: usize = 17;
 const ONE: u128 = 10_u128.pow(PLACES as u32);
-
-/// Parses a whole number in its shortest form: without blanks, a plus sign or leading zeros.
-pub(super) fn integer(bytes: &[u8]) -> Option<i64> {
-    let (sign, digits) = match bytes {
-        [b'0'] | [b'1'..=b'9', ..] => (1, bytes),
-        [b'-', b'1'..=b'9', ..] => (-1, &bytes[1..]),
-        _ => return None,
-    };
-    digits.iter().try_fold(0_i64, |number, digit| {
-        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
-    })
-}
 
 /// An operand of `INCRBYFLOAT`. Redis computes with 80 bits and rounds, so 0.1 + 0.2 is 0.3 there. `f64` would give
 /// 0.30000000000000004, so numbers below 10²¹ are added as decimals.

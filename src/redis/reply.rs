@@ -74,9 +74,9 @@ impl From<&[u8]> for Reply {
     }
 }
 
-impl From<&Arc<[u8]>> for Reply {
-    fn from(bytes: &Arc<[u8]>) -> Self {
-        Self::Bulk(bytes.clone())
+impl From<Arc<[u8]>> for Reply {
+    fn from(bytes: Arc<[u8]>) -> Self {
+        Self::Bulk(bytes)
     }
 }
 

@@ -15,11 +15,12 @@ use tracing::{Span, info_span};
 
 use super::failure::PushFailure;
 use crate::causality::{NodeId, VersionVector, WallMs};
+use crate::format::backup::count_keys;
 use crate::format::state_transfer::{self, ChunkOutcome, StateHead};
 use crate::node::{NodeHandle, TransferProgress, wall_now};
 use crate::replica::{Push, View};
 use crate::storage::{BatchLimit, LogHold, Snapshot, StorageError};
-use crate::types::Key;
+use crate::types::Address;
 
 /// A transfer without an order for this long is given up.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
@@ -27,7 +28,7 @@ pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 /// How long the newest commit may take to be published.
 const PUBLISHED: Duration = Duration::from_secs(2);
 
-/// The most keys in one chunk.
+/// The most records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
 
 /// How long an order may wait for its turn, and how long sending one chunk takes at the configured rate. Longer waits
@@ -38,8 +39,8 @@ pub(super) struct TransferSender {
     id: u64,
     snapshot: Arc<dyn Snapshot>,
     head: Arc<StateHead>,
-    /// The next chunk begins after this key.
-    after: Option<Key>,
+    /// The next chunk begins after this record.
+    after: Option<Address>,
     progress: TransferProgress,
     began: Instant,
     /// Since when the transfer could have made progress, but has not.
@@ -74,7 +75,7 @@ pub(super) struct EncodedChunk {
     pub(super) body: Bytes,
     pub(super) is_last: bool,
     pub(super) keys: u64,
-    after: Option<Key>,
+    after: Option<Address>,
 }
 
 impl TransferSender {
@@ -127,10 +128,10 @@ impl TransferSender {
     pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
         let (id, snapshot, head, after) = (self.id, self.snapshot.clone(), self.head.clone(), self.after.clone());
         let read = tokio::task::spawn_blocking(move || {
-            let found = snapshot.chunk(after.as_deref(), BatchLimit { ops: MAX_KEYS, bytes })?;
+            let found = snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes })?;
             let head = after.is_none().then_some(&*head);
-            let body = state_transfer::encode_chunk(&push, id, after.as_deref(), head, &found.keys, found.is_last);
-            Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: found.keys.len() as u64 })
+            let body = state_transfer::encode_chunk(&push, id, after.as_ref(), head, &found.keys, found.is_last);
+            Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: count_keys(&found.keys) })
         });
         read.await.map_err(|error| PushFailure::Unreadable(error.to_string()))?.map_err(unreadable)
     }

@@ -36,7 +36,7 @@ use self::holds::Holds;
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::format;
 use crate::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
-use crate::types::{Key, MinProtocol, Removal, Siblings};
+use crate::types::{Address, Key, MinProtocol, Removal, Siblings};
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,15 +148,18 @@ pub trait Snapshot: Send + Sync {
     /// The siblings of `key`; empty if there is no such key.
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;
 
+    /// The records of keys and elements. Keys have all their values.
+    fn records(&self) -> &dyn KeyStates;
+
     /// Keys that start with `prefix` and come after `after`, in byte order, at most `limit`, with their
     /// siblings.
     fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, Siblings)>, StorageError>;
 
-    /// Returns the keys after `after`, in byte order, each with its siblings as `format::siblings` bytes: as many as
-    /// `limit` allows (`limit.ops` counts keys), at least one, if there is any.
-    fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
+    /// Returns the records after `after`, in order: as many as `limit` allows (`limit.ops` counts records), at least
+    /// one, if there is any.
+    fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
-    /// Returns at most `limit` keys whose [removal](crate::types::KeySummary) has the writer of `through` and is not
+    /// Returns at most `limit` keys whose [removal](crate::types::KeySummary) has the writer and the horizon of `through`, and is not
     /// later, the earliest first. Other keys don't slow it down.
     fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError>;
 
@@ -169,12 +172,12 @@ pub trait Snapshot: Send + Sync {
     ) -> Result<Vec<(String, Siblings)>, StorageError>;
 }
 
-/// A part of a state: consecutive keys.
+/// A part of a state: consecutive records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyChunk {
-    /// The keys in byte order, each with its siblings as `format::siblings` bytes.
-    pub keys: Vec<(String, Bytes)>,
-    /// Whether no keys follow.
+    /// Each key is followed by its elements. The siblings are `format::siblings` bytes.
+    pub keys: Vec<(Address, Bytes)>,
+    /// Whether no records follow.
     pub is_last: bool,
 }
 

@@ -159,7 +159,7 @@ pub fn decode(bytes: &[u8]) -> Result<Siblings, FormatError> {
 }
 
 /// Whether a valid record contains all values.
-pub fn is_whole(bytes: &[u8]) -> bool {
+fn is_whole(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|found| found % 2 == 1)
 }
 

@@ -9,9 +9,6 @@ use super::entry::Key;
 use super::value::CollectionType;
 use crate::causality::{Hlc, WallMs};
 
-/// A longer name is cut to this length in its address, and followed by its hash.
-const SHORT_NAME_BYTES: usize = 256;
-
 /// The address of an element within its key: a byte for the type, then the element's name. Cheap to clone.
 ///
 /// The [clearings](super::Value::Clearing) of a type have the next byte, so that a walk meets them after its elements.
@@ -23,8 +20,11 @@ fn tag(kind: CollectionType) -> u8 {
 }
 
 impl Name {
+    /// A longer name is cut to this length in its address, and followed by its hash.
+    pub const SHORT_BYTES: usize = 256;
+
     pub fn new(kind: CollectionType, name: &[u8]) -> Self {
-        let (short, rest) = name.split_at(name.len().min(SHORT_NAME_BYTES));
+        let (short, rest) = name.split_at(name.len().min(Name::SHORT_BYTES));
         let hash = if rest.is_empty() { &[][..] } else { &xxh3_128(name).to_be_bytes() };
         Self([tag(kind)].into_iter().chain(short.iter().copied()).chain(hash.iter().copied()).collect())
     }
@@ -37,7 +37,7 @@ impl Name {
     /// Returns `None` unless the bytes are [those of a name](Self::as_bytes).
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (tag, name) = bytes.split_first()?;
-        let has_valid_length = name.len() <= SHORT_NAME_BYTES || name.len() == SHORT_NAME_BYTES + size_of::<u128>();
+        let has_valid_length = name.len() <= Name::SHORT_BYTES || name.len() == Name::SHORT_BYTES + size_of::<u128>();
         CollectionType::of_number(tag / 2).filter(|_| has_valid_length).map(|_| Self(bytes.into()))
     }
 
@@ -55,7 +55,7 @@ impl Name {
 
     /// Returns the element's name, unless it is too long for the address.
     pub fn short(&self) -> Option<&[u8]> {
-        Some(&self.0[1..]).filter(|name| name.len() <= SHORT_NAME_BYTES)
+        Some(&self.0[1..]).filter(|name| name.len() <= Name::SHORT_BYTES)
     }
 }
 
@@ -78,7 +78,7 @@ impl NameRange {
 
     /// Returns the elements whose names begin with `prefix`. Of a long prefix, only the start counts.
     pub fn with_prefix(kind: CollectionType, prefix: &[u8]) -> Self {
-        let start = Name::new(kind, &prefix[..prefix.len().min(SHORT_NAME_BYTES)]);
+        let start = Name::new(kind, &prefix[..prefix.len().min(Name::SHORT_BYTES)]);
         // The first byte is never the greatest.
         let mut end = start.0[..=start.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0)].to_vec();
         end.last_mut().into_iter().for_each(|last| *last += 1);

@@ -146,11 +146,11 @@ async fn send(
     };
     let (mut writer, first) = BackupWriter::begin(head);
     send(first, false).await?;
-    let mut after: Option<String> = None;
+    let mut after = None;
     loop {
         let snapshot = snapshot.clone();
         let read = blocking(move || {
-            let chunk = snapshot.chunk(after.as_deref(), PART)?;
+            let chunk = snapshot.chunk(Option::as_ref(&after), PART)?;
             let bytes = if chunk.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&chunk.keys) };
             let bytes = bytes.map_err(|error| {
                 tracing::error!(%error, "a key is too large for a backup");

@@ -13,11 +13,12 @@ use std::time::{Duration, Instant};
 
 use super::progress::{TransferProgress, Transfers};
 use crate::causality::{NodeId, VersionVector};
+use crate::format::backup::count_keys;
 use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use crate::node::{lock, wall_now};
 use crate::replica::View;
 use crate::storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
-use crate::types::Key;
+use crate::types::Address;
 
 /// How long a silent sender keeps others from taking over.
 const SILENT: Duration = Duration::from_secs(10);
@@ -50,8 +51,8 @@ struct OpenTransfer {
     builder: Box<StateBuilder>,
     /// The peer's version vector, of which this node lacks a part. `None` if the transfer replaces damaged keys.
     lacked: Option<VersionVector>,
-    /// All keys up to this one were received.
-    through: Option<Key>,
+    /// All records up to this one were received.
+    through: Option<Address>,
     heard: Instant,
     progress: TransferProgress,
 }
@@ -92,7 +93,7 @@ impl TransferReceiver {
         if chunk.after != incoming.through {
             return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
         }
-        let keys = chunk.keys.len() as u64;
+        let keys = count_keys(&chunk.keys);
         let is_last = incoming.put(chunk, bytes);
         if is_last.is_ok() {
             self.transfers.note_received(keys, bytes);
@@ -218,9 +219,9 @@ impl OpenTransfer {
     /// Takes the next chunk. Returns whether it was the last.
     fn put(&mut self, chunk: TransferChunk, bytes: u64) -> Result<bool, StorageError> {
         let TransferChunk { keys, is_last, .. } = chunk;
-        let count = keys.len() as u64;
+        let count = count_keys(&keys);
         let through = keys.last().map(|(key, _)| key.clone()).or_else(|| self.through.clone());
-        self.builder.put(keys, through.as_deref().filter(|_| !is_last))?;
+        self.builder.put(keys, through.as_ref().filter(|_| !is_last))?;
         self.through = through;
         self.progress.keys += count;
         self.progress.bytes += bytes;

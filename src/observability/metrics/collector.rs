@@ -92,7 +92,7 @@ impl NodeCollector {
         scrape.counter("causeway_expired_keys_total", help, &[], view.expired_keys);
         let offset = view.time.own_skew_ms as f64 / 1e3;
         let lag = match view.horizon {
-            Some(horizon) => seconds_since(horizon, self.node.cluster_time()),
+            Some(horizon) => seconds_since(horizon.majority, self.node.cluster_time()),
             None => self.attached.elapsed().as_secs_f64(),
         };
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);

@@ -15,24 +15,19 @@ pub(super) fn decrby(call: &mut Call) -> Result<Reply> {
     add(call, |call| call.integer()?.checked_neg().ok_or(error("decrement would overflow")))
 }
 
-/// A plain number stays plain. If two nodes made a counter of it, it would count twice.
 pub(super) fn add(call: &mut Call, take_amount: fn(&mut Call) -> Result<i64>) -> Result<Reply> {
     let (key, amount) = (&call.key()?, take_amount(call)?);
     let old = call.keys.string(key)?;
-    let (before, is_counter) = match old.as_ref().map(|old| &old.value) {
-        None => (Some(0), true),
-        Some(ShownValue::Counter(sum)) => (i64::try_from(*sum).ok(), true),
+    let before = match old.as_ref().map(|old| &old.value) {
+        None => Some(0),
+        Some(ShownValue::Counter(sum)) => i64::try_from(*sum).ok(),
         Some(plain) => {
             call.require(Scope::Read)?;
-            (integer(&plain.bytes()), false)
+            integer(&plain.bytes())
         }
     };
     let sum = before.ok_or(NOT_AN_INTEGER)?.checked_add(amount).ok_or(OVERFLOW)?;
-    if is_counter {
-        call.keys.add(key, old, amount.into())?;
-    } else {
-        call.keys.update(key, old.as_ref(), sum.to_string().as_bytes())?;
-    }
+    call.keys.add(key, old, amount.into())?;
     Ok(sum.into())
 }
 

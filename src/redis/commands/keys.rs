@@ -3,7 +3,7 @@
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::reply::{OK, Reply};
-use crate::types::{DataType, Item};
+use crate::types::{CollectionType, DataType, Item};
 
 const SAME_KEY: CommandError = error("source and destination objects are the same");
 
@@ -25,7 +25,8 @@ pub(super) fn type_of(call: &mut Call) -> Result<Reply> {
 pub(super) fn type_name(item: &Item) -> &'static str {
     match item.value.data_type() {
         DataType::String | DataType::Counter => "string",
-        DataType::Map => "hash",
+        DataType::Collection(CollectionType::Hash) => "hash",
+        DataType::Collection(CollectionType::Set) => "set",
     }
 }
 
@@ -78,7 +79,7 @@ fn copy_key(call: &mut Call, from: &str, to: &str, may_replace: bool) -> Result<
         return Err(SAME_KEY);
     }
     match call.keys.get(from)? {
-        Some(item) if may_replace || call.keys.get(to)?.is_none() => Ok(call.keys.put(to, item).map(|()| true)?),
+        Some(_) if may_replace || call.keys.get(to)?.is_none() => Ok(call.keys.copy(from, to).map(|()| true)?),
         _ => Ok(false),
     }
 }

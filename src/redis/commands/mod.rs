@@ -2,12 +2,15 @@
 //! does, before it changes a key.
 
 mod counters;
+mod elements;
 mod expiry;
 mod hashes;
 mod keys;
+mod random;
 mod scans;
 mod server;
 mod session;
+mod sets;
 mod strings;
 mod table;
 mod transactions;
@@ -56,6 +59,7 @@ enum Group {
     Keys,
     Expiry,
     Hashes,
+    Sets,
     Scans,
     Transactions,
     Connection,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, btree_map};
 
 use super::keys::type_name;
 use crate::redis::call::{Call, DATABASES, database_of};
-use crate::redis::error::{Result, SYNTAX, error};
+use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{OK, Reply, check_size};
 use crate::storage::FetchSize;
@@ -13,6 +13,9 @@ use crate::types::{Item, Key};
 const DEFAULT_COUNT: usize = 10;
 /// The store can't find the n-th key, so `RANDOMKEY` chooses among the first ones.
 const RANDOM_CHOICES: usize = 1_000;
+
+pub(super) const UNKNOWN_CURSOR: CommandError =
+    error("invalid cursor: it is too old or from another node; begin again with 0");
 
 /// A walk over the stored keys with a prefix, in byte order.
 struct KeyWalk {
@@ -62,8 +65,12 @@ impl KeyWalk {
         let stored = call.reader.snapshot.keys(prefix, after, self.size.0)?;
         let last = stored.last().filter(|_| stored.len() == self.size.0).map(|(key, _)| Key::from(&key[..]));
         self.size.adapt(&stored);
-        let mut keys: BTreeMap<_, _> = stored.iter().map(|(key, it)| (key[..].into(), call.keys.item_of(it))).collect();
-        for key in call.reader.staged_keys().chain(call.keys.changed_keys()) {
+        let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
+        let mut keys = BTreeMap::new();
+        for (key, siblings) in stored.iter().filter(|(_, siblings)| siblings.deletable().next().is_some()) {
+            keys.insert(key[..].into(), call.keys.item_of(key, siblings)?);
+        }
+        for key in changed {
             if key.starts_with(prefix) && Some(&**key) > after && last.as_ref().is_none_or(|last| key <= last) {
                 keys.insert(key.clone(), call.keys.get(key)?);
             }
@@ -87,14 +94,14 @@ fn name_of(key: &str) -> &[u8] {
     &key.as_bytes()[DATABASES[database_of(key)].len()..]
 }
 
-struct ScanOptions<'a> {
-    pattern: Glob<'a>,
-    count: usize,
+pub(super) struct ScanOptions<'a> {
+    pub(super) pattern: Glob<'a>,
+    pub(super) count: usize,
     type_name: Option<String>,
 }
 
 impl<'a> ScanOptions<'a> {
-    fn take(call: &mut Call<'a, '_>, allows_type: bool) -> Result<Self> {
+    pub(super) fn take(call: &mut Call<'a, '_>, allows_type: bool) -> Result<Self> {
         let mut options = Self { pattern: Glob::ALL, count: DEFAULT_COUNT, type_name: None };
         while let Some(option) = call.option() {
             match &option[..] {
@@ -110,7 +117,7 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-fn take_cursor(call: &mut Call) -> Result<u64> {
+pub(super) fn take_cursor(call: &mut Call) -> Result<u64> {
     // Redis reads an empty cursor as 0.
     let text = call.option().filter(|text| !text.is_empty());
     text.map_or(Ok(0), |text| text.parse().map_err(|_| error("invalid cursor")))
@@ -118,15 +125,15 @@ fn take_cursor(call: &mut Call) -> Result<u64> {
 
 pub(super) fn scan(call: &mut Call) -> Result<Reply> {
     let (cursor, options) = (take_cursor(call)?, ScanOptions::take(call, true)?);
-    let unknown = error("invalid cursor: it is too old or from another node; begin again with 0");
-    let mut last = if cursor == 0 { None } else { Some(call.server.cursors.find(cursor).ok_or(unknown)?) };
+    let find = || call.server.cursors.find(cursor).and_then(|key| std::str::from_utf8(&key).ok().map(Key::from));
+    let mut last = if cursor == 0 { None } else { Some(find().ok_or(UNKNOWN_CURSOR)?) };
     let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.clone())?;
     let (limits, mut names, mut visited, mut bytes) = (call.server.options.limits, Vec::new(), 0, 0);
     let cursor = loop {
         let Some((key, item)) = walk.next(call)? else { break 0 };
         let is_full = visited >= options.count.min(limits.entries) || bytes > limits.answer_bytes / 2;
         if let Some(last) = last.filter(|_| is_full) {
-            break call.server.cursors.remember(last);
+            break call.server.cursors.remember(last.into());
         }
         let has_type = |item: Item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(&item));
         if item.is_some_and(has_type) && options.pattern.matches(name_of(&key)) {
@@ -135,14 +142,6 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
         (visited, bytes, last) = (visited + 1, bytes + key.len(), Some(key));
     };
     Ok(Reply::array([cursor.to_string()[..].into(), Reply::Array(names)]))
-}
-
-pub(super) fn hscan(call: &mut Call) -> Result<Reply> {
-    let (key, _) = (call.key()?, take_cursor(call)?);
-    let map = call.keys.map(&key)?;
-    let pattern = if map.is_empty() { Glob::ALL } else { ScanOptions::take(call, false)?.pattern };
-    let fields = map.iter().filter(|(name, _)| pattern.matches(name)).flat_map(|(name, value)| [name, value]);
-    Ok(Reply::array(["0".into(), Reply::array(fields)]))
 }
 
 pub(super) fn keys(call: &mut Call) -> Result<Reply> {
@@ -182,7 +181,11 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     let after = call.session.flushed_through.take();
     let (mut walk, mut read_bytes) = (KeyWalk::new(call, database, Glob::ALL, after)?, 0);
     while let Some((key, item)) = walk.next(call)? {
-        call.keys.delete_stored(&key)?;
+        if item.as_ref().is_some_and(|item| item.is_string()) {
+            call.keys.delete_stored(&key)?;
+        } else {
+            call.keys.delete(&key)?;
+        }
         read_bytes += item.map_or(0, |item| item.value.size());
         if call.transaction.is_none() && (call.keys.is_full() || read_bytes > MAX_READ_BYTES) {
             call.session.flushed_through = Some(key);

@@ -120,7 +120,7 @@ fn describe(spec: &CommandSpec) -> Reply {
         Access::Write | Access::Update => Some("write"),
     };
     let first_last_step: [i64; 3] = match spec.usage {
-        "key [key ...]" => [1, -1, 1],
+        "key [key ...]" | "newkey key [key ...]" => [1, -1, 1],
         "key value [key value ...]" => [1, -1, 2],
         usage if usage.starts_with("key newkey") => [1, 2, 1],
         usage if usage.starts_with("key") => [1, 1, 1],
@@ -138,6 +138,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Strings | Group::Counters => "string",
         Group::Keys | Group::Expiry | Group::Scans => "generic",
         Group::Hashes => "hash",
+        Group::Sets => "set",
         Group::Transactions => "transactions",
         Group::Connection => "connection",
         Group::Server => "server",

@@ -2,9 +2,13 @@
 
 use super::Access::{Keyless, Open, Read, Scan, Update, Write};
 use super::Flag::{Alone, Begins, Closes, Commits, Discards, LogsOut, NotInMulti, OnlyInMulti, WaitsForPeers};
-use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Strings, Transactions};
+use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Sets, Strings, Transactions};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
-use super::{CommandSpec, command, counters, expiry, hashes, keys, scans, server, session, strings, transactions};
+use super::sets::SetOperation::{Difference, Intersection, Union};
+use super::{
+    CommandSpec, command, counters, elements, expiry, hashes, keys, scans, server, session, sets, strings, transactions,
+};
+use crate::types::CollectionType::{Hash, Set};
 
 /// Group, name, [arity](CommandSpec::arity), access, function, arguments, summary; and [flags](super::Flag).
 #[rustfmt::skip]
@@ -42,7 +46,7 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Keys, "unlink", -2, Write, keys::del, "key [key ...]", "Deletes keys"),
     command(Keys, "exists", -2, Read, keys::exists, "key [key ...]", "Counts the keys that have a value"),
     command(Keys, "touch", -2, Read, keys::exists, "key [key ...]", "Counts the keys that have a value"),
-    command(Keys, "type", 2, Read, keys::type_of, "key", "Returns string, hash or none"),
+    command(Keys, "type", 2, Read, keys::type_of, "key", "Returns string, hash, set or none"),
     command(Keys, "rename", 3, Update, keys::rename, "key newkey", "Moves a value and its expiry"),
     command(Keys, "renamenx", 3, Update, keys::renamenx, "key newkey", "Renames if the new key has no value"),
     command(Keys, "copy", -3, Update, keys::copy, "key newkey [DB index] [REPLACE]",
@@ -70,20 +74,48 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Hashes, "hgetall", 2, Read, hashes::hgetall, "key", "Returns all names and values"),
     command(Hashes, "hkeys", 2, Read, hashes::hkeys, "key", "Returns all names"),
     command(Hashes, "hvals", 2, Read, hashes::hvals, "key", "Returns all values"),
-    command(Hashes, "hlen", 2, Read, hashes::hlen, "key", "Counts the fields"),
-    command(Hashes, "hexists", 3, Read, hashes::hexists, "key field", "Tells whether a field exists"),
+    command(Hashes, "hlen", 2, Read, |call| elements::count(call, Hash), "key", "Counts the fields"),
+    command(Hashes, "hexists", 3, Read, |call| elements::contains(call, Hash), "key field",
+        "Tells whether a field exists"),
     command(Hashes, "hstrlen", 3, Read, hashes::hstrlen, "key field", "Returns the length of a field in bytes"),
     command(Hashes, "hrandfield", -2, Read, hashes::hrandfield, "key [count [WITHVALUES]]", "Returns random fields"),
-    command(Hashes, "hscan", -3, Scan, scans::hscan, "key cursor [MATCH pattern] [COUNT count]",
-        "Returns all matching fields at once"),
+    command(Hashes, "hscan", -3, Scan, |call| elements::scan(call, Hash),
+        "key cursor [MATCH pattern] [COUNT count]", "Returns the next fields"),
     command(Hashes, "hset", -4, Write, hashes::hset, "key field value [field value ...]", "Writes fields"),
     command(Hashes, "hmset", -4, Write, hashes::hmset, "key field value [field value ...]", "Writes fields"),
     command(Hashes, "hsetnx", 4, Write, hashes::hsetnx, "key field value", "Writes a field if it does not exist"),
-    command(Hashes, "hdel", -3, Write, hashes::hdel, "key field [field ...]", "Deletes fields"),
-    command(Hashes, "hincrby", 4, Update, hashes::hincrby, "key field amount",
-        "Adds a whole number, and writes the sum"),
+    command(Hashes, "hdel", -3, Write, |call| elements::remove(call, Hash), "key field [field ...]", "Deletes fields"),
+    command(Hashes, "hincrby", 4, Update, hashes::hincrby, "key field amount", "Adds a whole number"),
     command(Hashes, "hincrbyfloat", 4, Update, hashes::hincrbyfloat, "key field amount",
         "Adds any number, and writes the sum"),
+
+    command(Sets, "sadd", -3, Write, sets::sadd, "key member [member ...]", "Adds members"),
+    command(Sets, "srem", -3, Write, |call| elements::remove(call, Set), "key member [member ...]", "Removes members"),
+    command(Sets, "smove", 4, Update, sets::smove, "key newkey member", "Moves a member to another set"),
+    command(Sets, "spop", -2, Update, sets::spop, "key [count]", "Removes random members, and returns them"),
+    command(Sets, "scard", 2, Read, |call| elements::count(call, Set), "key", "Counts the members"),
+    command(Sets, "sismember", 3, Read, |call| elements::contains(call, Set), "key member",
+        "Tells whether the set has a member"),
+    command(Sets, "smismember", -3, Read, sets::smismember, "key member [member ...]",
+        "Tells which of the members the set has"),
+    command(Sets, "smembers", 2, Read, sets::smembers, "key", "Returns all members"),
+    command(Sets, "srandmember", -2, Read, sets::srandmember, "key [count]", "Returns random members"),
+    command(Sets, "sscan", -3, Scan, |call| elements::scan(call, Set),
+        "key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
+    command(Sets, "sinter", -2, Scan, |call| sets::read_combined(call, Intersection),
+        "key [key ...]", "Returns the members that all sets have"),
+    command(Sets, "sunion", -2, Scan, |call| sets::read_combined(call, Union),
+        "key [key ...]", "Returns the members that any set has"),
+    command(Sets, "sdiff", -2, Scan, |call| sets::read_combined(call, Difference),
+        "key [key ...]", "Returns the members that only the first set has"),
+    command(Sets, "sintercard", -3, Scan, sets::sintercard, "numkeys key [key ...] [LIMIT limit]",
+        "Counts the members that all sets have"),
+    command(Sets, "sinterstore", -3, Update, |call| sets::store_combined(call, Intersection),
+        "newkey key [key ...]", "Writes the result of SINTER"),
+    command(Sets, "sunionstore", -3, Update, |call| sets::store_combined(call, Union),
+        "newkey key [key ...]", "Writes the result of SUNION"),
+    command(Sets, "sdiffstore", -3, Update, |call| sets::store_combined(call, Difference),
+        "newkey key [key ...]", "Writes the result of SDIFF"),
 
     command(Scans, "scan", -2, Scan, scans::scan, "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         "Returns the next keys, in byte order"),

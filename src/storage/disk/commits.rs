@@ -12,7 +12,7 @@ use super::indexes::IndexChanges;
 use super::reclaim::Reclaimer;
 use super::state_transfer::StateBuilder;
 use super::value_files::{self, NewPointers};
-use super::{DiskOptions, record};
+use super::{DiskOptions, elements, record};
 use crate::causality::{Ancestry, VersionVector};
 use crate::format::base::Base;
 use crate::replica::{Append, Checkpoint, InstalledState, KeyUpdate};
@@ -136,24 +136,42 @@ fn change<'a>(
     checkpoint: &Checkpoint,
     pointers: NewPointers<'a>,
 ) -> Result<(), StorageError> {
+    correct_removals(keys, checkpoint.position)?;
     // If several ops write a key, only its last state counts.
     let mut states = IndexMap::<&str, _, _>::with_capacity_and_hasher(batch.entry_count(), RandomState::default());
-    let mut records = Vec::new();
+    let (mut elements, mut records) = (Vec::new(), Vec::new());
     let mut indexes = IndexChanges::default();
     for Append { op, states: after, .. } in &batch.appends {
-        for KeyUpdate { key, before, siblings, .. } in after {
+        for KeyUpdate { key, before, siblings, elements: changed, .. } in after {
             indexes.note(key, *before, siblings.summary());
             states.insert(key, siblings);
+            if !changed.is_empty() {
+                keys.small_collections.replace(key, checkpoint.position, None);
+                elements.extend(changed.iter().map(|(name, record)| (elements::engine_key(key, name), record)));
+            }
         }
         if !op.parents.is_empty() {
             records.push(record::ancestry(op.dot.origin, &op.parents));
         }
     }
     for (key, siblings) in &states {
-        keys.hot.replace(key, checkpoint.position, siblings);
+        keys.hot.replace(key, checkpoint.position, Some(*siblings).filter(|it| it.is_loaded()));
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);
     keys.empty_ranges.written(checkpoint.position, indexes.removals());
-    keys.engine().write(CommitChanges { states: states.into_iter().collect(), indexes, pointers, records })
+    keys.empty_ranges
+        .written(checkpoint.position, elements.iter().filter(|(_, it)| !it.is_empty()).map(|(key, _)| key));
+    keys.engine().write(CommitChanges { states: states.into_iter().collect(), elements, indexes, pointers, records })
+}
+
+fn correct_removals(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
+    let engine = keys.engine();
+    let due = |key: &str| Some(engine.siblings_in_line(&engine.now(), key).ok()?.summary().removal);
+    let records = keys.stale_removals.take_corrections(due);
+    if records.is_empty() {
+        return Ok(());
+    }
+    keys.empty_ranges.written(position, records.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key));
+    engine.write(CommitChanges { records, ..CommitChanges::default() })
 }

@@ -17,7 +17,7 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo};
 
 use super::engine::engine_error;
 use super::read_versions::ReadVersions;
-use super::record;
+use super::record::Section;
 use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
@@ -25,7 +25,7 @@ use crate::storage::damage::DamageTracker;
 /// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
-/// Level 0 is compacted when it has so many tables, two of each flush. That may rewrite all of the next level, which has
+/// Level 0 is compacted when it has so many tables, two or three of each flush. That may rewrite all of the next level, which has
 /// room for as many.
 const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has so many layers of tables: a read may look into each, and into one table of each other level.
@@ -189,13 +189,15 @@ impl CompactorShared {
         }
     }
 
-    /// Clients' keys get a table of their own. With the checkpoint at its end, a table would span all greater keys, and
+    /// Each section gets a table of its own. With the checkpoint at its end, a table would span all greater keys, and
     /// each lookup of such a key would have to ask its filter. Ids that grow with time are always such keys.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
         let mut records = buffer.for_table().peekable();
-        let of_clients = records.peeking_take_while(|it| record::is_of_client(&it.key.user_key));
-        let flushed = [self.tree.flush_to_tables(of_clients.map(Ok))?, self.tree.flush_to_tables(records.map(Ok))?];
-        let tables: Vec<_> = flushed.into_iter().flatten().flat_map(|(tables, _)| tables).collect();
+        let mut tables = Vec::new();
+        for section in Section::ALL {
+            let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
+            tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
+        }
         self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
     }
 

@@ -28,7 +28,9 @@ pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
 const PROTOCOL_3_FORMAT: u32 = 6;
 /// Adds [values in files of the log](super::value_files).
 pub(super) const POINTER_FORMAT: u32 = 7;
-pub(super) const NEWEST_FORMAT: u32 = POINTER_FORMAT;
+/// Adds records of elements, and the other forms of protocol 4.
+const PROTOCOL_4_FORMAT: u32 = 8;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_4_FORMAT;
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -103,7 +105,7 @@ impl LockedDirectory {
         let from = self.identity().format;
         if from < to {
             self.update(|identity| {
-                identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to > PROTOCOL_3_FORMAT;
+                identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to == POINTER_FORMAT;
                 identity.format = identity.format.max(to);
             })?;
             tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
@@ -115,6 +117,7 @@ impl LockedDirectory {
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         match needed {
             MinProtocol::V1 => Ok(()),
+            MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
             MinProtocol::V3 => {
                 self.raise_format(PROTOCOL_3_FORMAT)?;
                 if self.identity().is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
@@ -153,7 +156,11 @@ impl LockedDirectory {
 }
 
 fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
-    if identity.format >= PROTOCOL_3_FORMAT && !identity.is_plain { MinProtocol::V3 } else { MinProtocol::V1 }
+    match identity.format {
+        PROTOCOL_4_FORMAT.. => MinProtocol::V4,
+        PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
+        _ => MinProtocol::V1,
+    }
 }
 
 /// Checks that the directory belongs to `identity`. Returns its identity file, or `None` if it is unused.

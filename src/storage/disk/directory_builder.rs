@@ -11,7 +11,7 @@ use super::directory::{self, IDENTITY, RESTORING};
 use super::{DiskStorage, STORE};
 use crate::replica::Checkpoint;
 use crate::storage::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity, files};
-use crate::types::{Key, Siblings};
+use crate::types::{Address, Siblings};
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
 pub struct DirectoryBuilder {
@@ -19,6 +19,7 @@ pub struct DirectoryBuilder {
     identity: StoreIdentity,
     /// `None` once the store is closed.
     open_store: Option<(DiskStorage, Box<StateBuilder>)>,
+    /// How many of the added keys have a value.
     keys: u64,
     _lock: File,
 }
@@ -37,13 +38,16 @@ impl DirectoryBuilder {
         Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, _lock: lock })
     }
 
-    /// Adds the next keys, in byte order.
-    pub fn put(&mut self, keys: Vec<(Key, Siblings)>) -> Result<(), OpenError> {
+    /// Adds the next records, in order.
+    pub fn put(&mut self, keys: Vec<(Address, Siblings)>) -> Result<(), OpenError> {
         let Some((last, _)) = keys.last() else { return Ok(()) };
-        let (last, count) = (last.clone(), keys.len() as u64);
+        let (last, count) = (
+            last.clone(),
+            keys.iter().filter(|(it, siblings)| it.element.is_none() && siblings.value_count() > 0).count(),
+        );
         let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");
         builder.put(keys, Some(&last)).map_err(|error| directory::unusable(&self.path, error))?;
-        self.keys += count;
+        self.keys += count as u64;
         Ok(())
     }
 

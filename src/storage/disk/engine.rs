@@ -58,6 +58,8 @@ pub(super) struct Engine {
 pub(super) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
+    /// The same for elements, each by its [key in the engine](RecordKey::Element).
+    pub(super) elements: Vec<(Vec<u8>, &'a Siblings)>,
     pub(super) indexes: IndexChanges,
     pub(super) pointers: NewPointers<'a>,
     /// Other records; `None` removes one.
@@ -116,7 +118,7 @@ impl Engine {
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
     /// Writes must not overlap. After an error, none may follow.
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
-        let CommitChanges { states, indexes, pointers, records } = changes;
+        let CommitChanges { states, elements, indexes, pointers, records } = changes;
         let write = self.begin_write();
         for (key, siblings) in states {
             if indexes.may_be_out_of_line(key) {
@@ -125,6 +127,9 @@ impl Engine {
                 let record = (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
                 write.put(&RecordKey::Siblings(key).encode(), record.as_deref());
             }
+        }
+        for (key, siblings) in elements {
+            write.put(&key, (!siblings.is_empty()).then(|| format::siblings::encode(siblings)).as_deref());
         }
         for (key, value) in indexes.records().into_iter().chain(records) {
             write.put(&key, value.as_deref());
@@ -207,8 +212,12 @@ impl Engine {
         self.damage.is_damaged()
     }
 
-    /// The records of a range of keys, in order. The range must have either only clients' keys or none.
+    /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
     pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>) -> Records {
+        self.directed_range(version, range, false)
+    }
+
+    pub(super) fn directed_range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
         if range.is_empty() {
             return Box::new(std::iter::empty());
         }
@@ -220,8 +229,10 @@ impl Engine {
         let damage = self.damage.clone();
         let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
         let stored = stored.map(move |record| damage.track_damage(record.into_inner().map_err(table_error)));
-        version.buffers.iter().rev().fold(Box::new(stored), |older, buffer| {
-            overlay(older, buffer.clone().range(range.start.into()..range.end.into(), version.seqno))
+        let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
+        version.buffers.iter().rev().fold(stored, |older, buffer| {
+            let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
+            overlay(older, newer, is_reverse)
         })
     }
 
@@ -254,8 +265,14 @@ impl Engine {
 }
 
 /// Merges two sorted series of records. If both have a key, the newer one counts.
-fn overlay(older: Records, newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static) -> Records {
-    let merged = older.merge_join_by(newer, |old, (key, _)| old.as_ref().map_or(Ordering::Less, |old| old.0.cmp(key)));
+fn overlay(
+    older: Records,
+    newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static,
+    is_reverse: bool,
+) -> Records {
+    let order = move |old: &UserKey, new: &UserKey| if is_reverse { new.cmp(old) } else { old.cmp(new) };
+    let merged =
+        older.merge_join_by(newer, move |old, (key, _)| old.as_ref().map_or(Ordering::Less, |old| order(&old.0, key)));
     Box::new(merged.filter_map(|record| match record {
         EitherOrBoth::Left(old) => Some(old),
         EitherOrBoth::Right((key, value)) | EitherOrBoth::Both(_, (key, value)) => Some(Ok((key, value?))),

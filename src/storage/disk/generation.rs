@@ -13,9 +13,11 @@ use std::thread::{self, JoinHandle};
 
 use super::DiskOptions;
 use super::directory::LockedDirectory;
+use super::elements::SmallCollection;
 use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;
+use super::indexes::StaleRemovals;
 use crate::storage::damage::{DamageCount, DamageTracker};
 use crate::storage::{StorageError, files};
 
@@ -36,7 +38,9 @@ pub(super) struct Generation {
 pub(super) struct KeyStore {
     pub(super) generation: Generation,
     pub(super) hot: HotKeyCache,
+    pub(super) small_collections: HotKeyCache<SmallCollection>,
     pub(super) empty_ranges: EmptyRanges,
+    pub(super) stale_removals: StaleRemovals,
 }
 
 /// Removes files on its own threads: a thread that serves requests may drop the last reader.
@@ -118,7 +122,13 @@ impl Drop for Generation {
 
 impl KeyStore {
     pub(super) fn new(generation: Generation, options: DiskOptions) -> Self {
-        Self { generation, hot: HotKeyCache::new(options.hot_bytes), empty_ranges: EmptyRanges::default() }
+        Self {
+            generation,
+            hot: HotKeyCache::new(options.hot_bytes),
+            small_collections: HotKeyCache::new(options.collection_bytes),
+            empty_ranges: EmptyRanges::default(),
+            stale_removals: StaleRemovals::default(),
+        }
     }
 
     pub(super) fn engine(&self) -> &Engine {

@@ -1,4 +1,4 @@
-//! A versioned cache for the siblings of frequently read keys. Only reads add entries.
+//! A versioned cache for the siblings or the elements of frequently read keys. Only reads add entries.
 //!
 //! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
 //! shard's lock only for one look-up.
@@ -23,33 +23,43 @@ const SHARDS: u64 = 32;
 const ENTRY_BYTES: usize = 128;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
-pub(super) struct HotKeyCache {
-    shards: Vec<Mutex<CacheShard>>,
+/// What a cache holds for a key.
+pub(super) trait Cached: Clone {
+    fn memory_bytes(&self) -> usize;
+}
+
+impl Cached for Siblings {
+    fn memory_bytes(&self) -> usize {
+        self.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>() + size_of_val(self.tally.groups()) * 2
+    }
+}
+
+pub(super) struct HotKeyCache<V = Siblings> {
+    shards: Vec<Mutex<CacheShard<V>>>,
     hasher: RandomState,
 }
 
-struct CacheShard {
+struct CacheShard<V> {
     /// The position of the last commit that wrote a key of this shard, cached or not.
     changed: u64,
-    entries: Cache<Key, VersionedEntry, StateWeighter>,
+    entries: Cache<Key, VersionedEntry<V>, StateWeighter>,
 }
 
-struct VersionedEntry {
-    /// The siblings are valid from this position on.
+struct VersionedEntry<V> {
+    /// The value is valid from this position on.
     position: u64,
-    siblings: Siblings,
+    value: V,
 }
 
 struct StateWeighter;
 
-impl Weighter<Key, VersionedEntry> for StateWeighter {
-    fn weight(&self, key: &Key, entry: &VersionedEntry) -> u64 {
-        let values = entry.siblings.iter().map(|sibling| sibling.value.size() + SIBLING_BYTES);
-        (ENTRY_BYTES + key.len() + values.sum::<usize>()) as u64
+impl<V: Cached> Weighter<Key, VersionedEntry<V>> for StateWeighter {
+    fn weight(&self, key: &Key, entry: &VersionedEntry<V>) -> u64 {
+        (ENTRY_BYTES + key.len() + entry.value.memory_bytes()) as u64
     }
 }
 
-impl HotKeyCache {
+impl<V: Cached> HotKeyCache<V> {
     pub(super) fn new(bytes: u64) -> Self {
         let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
         let shard =
@@ -57,33 +67,34 @@ impl HotKeyCache {
         Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
     }
 
-    /// The siblings of `key` in the state at `position`, if they are cached.
-    pub(super) fn get(&self, key: &str, position: u64) -> Option<Siblings> {
-        self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.siblings.clone())
+    /// The value of `key` in the state at `position`, if it is cached.
+    pub(super) fn get(&self, key: &str, position: u64) -> Option<V> {
+        self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
     }
 
-    /// Caches siblings that were read from the state at `position`, unless a later commit wrote to the shard.
-    pub(super) fn keep(&self, key: &str, position: u64, siblings: &Siblings) {
+    /// Caches a value that was read from the state at `position`, unless a later commit wrote to the shard.
+    pub(super) fn keep(&self, key: &str, position: u64, value: &V) {
         let mut shard = self.shard(key);
         if shard.changed <= position {
-            shard.entries.insert(key.into(), VersionedEntry { position, siblings: siblings.clone() });
+            shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
         }
     }
 
-    /// Updates the cache for a commit up to `position`, before that is visible. Siblings without all their values are
-    /// not cached.
-    pub(super) fn replace(&self, key: &str, position: u64, siblings: &Siblings) {
+    /// Updates the cache for a commit up to `position`, before that is visible. `None` if the new value is not known.
+    pub(super) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
         let mut shard = self.shard(key);
         shard.changed = position;
-        if !siblings.is_loaded() {
-            shard.entries.remove(key);
-        } else if shard.entries.contains_key(key) {
+        match value {
+            None => drop(shard.entries.remove(key)),
             // A change in place would not make room for a longer value.
-            shard.entries.insert(key.into(), VersionedEntry { position, siblings: siblings.clone() });
+            Some(value) if shard.entries.contains_key(key) => {
+                shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
+            }
+            Some(_) => {}
         }
     }
 
-    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard> {
+    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard<V>> {
         // A panic can lose an entry, but never leave a wrong one.
         self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -113,7 +124,7 @@ mod tests {
     fn an_older_read_version_does_not_see_a_commit() {
         let hot = HotKeyCache::new(1 << 20);
         hot.keep("k", 3, &written_at(2));
-        hot.replace("k", 4, &written_at(4));
+        hot.replace("k", 4, Some(&written_at(4)));
         assert_eq!(hot.get("k", 3), None);
         assert_eq!(hot.get("k", 4), Some(written_at(4)));
     }
@@ -121,7 +132,7 @@ mod tests {
     #[test]
     fn stale_read_is_not_cached_after_a_commit() {
         let hot = HotKeyCache::new(1 << 20);
-        hot.replace("k", 4, &written_at(4));
+        hot.replace("k", 4, Some(&written_at(4)));
         hot.keep("k", 3, &written_at(2));
         assert_eq!(hot.get("k", 4), None);
         hot.keep("k", 4, &written_at(4));
@@ -146,7 +157,7 @@ mod tests {
         let longer =
             Siblings::new(vec![Sibling { value: "v".repeat(2_000).into(), ..written_at(2).as_slice()[0].clone() }]);
         for key in 0..100_000 {
-            hot.replace(&format!("key {key}"), 2, &longer);
+            hot.replace(&format!("key {key}"), 2, Some(&longer));
         }
         assert!(weight() <= 1 << 20, "{} after the values have grown", weight());
     }

@@ -2,6 +2,7 @@
 //! removal. A write never reads them: the key's summary before the write says which records it had.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::record::RecordKey;
 use crate::types::{Key, KeySummary, Removal};
@@ -43,7 +44,43 @@ impl IndexChanges {
     }
 }
 
-fn removal_key(due: Removal, key: &str) -> Vec<u8> {
+/// Records in the index of removals that are earlier than their keys say. Release 0.2.0 wrote them: it removed the newest value
+/// of a key before older ones. A listing notes them, and the next commit corrects them.
+#[derive(Default)]
+pub(super) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
+
+impl StaleRemovals {
+    const MAX_RECORDS: usize = 1_024;
+
+    pub(super) fn note(&self, record: &[u8], key: Key) {
+        let mut stale = self.lock();
+        if stale.len() < Self::MAX_RECORDS {
+            stale.insert(record.to_vec(), key);
+        }
+    }
+
+    /// Returns the changes of the index. `due` returns the present removal of a key, or `None` if it can't be read.
+    pub(super) fn take_corrections(
+        &self,
+        due: impl Fn(&str) -> Option<Option<Removal>>,
+    ) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut records = Vec::new();
+        for (stale, key) in std::mem::take(&mut *self.lock()) {
+            let Some(right) = due(&key).map(|due| due.map(|due| removal_key(due, &key))) else { continue };
+            if right.as_ref() != Some(&stale) {
+                records.push((stale, None));
+                records.extend(right.map(|right| (right, Some(key.as_bytes().to_vec()))));
+            }
+        }
+        records
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Key>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn removal_key(due: Removal, key: &str) -> Vec<u8> {
     RecordKey::Removal(due, key).encode().into()
 }
 

@@ -17,6 +17,7 @@ mod commits;
 mod compactor;
 mod directory;
 mod directory_builder;
+mod elements;
 mod empty_ranges;
 mod engine;
 mod generation;
@@ -63,7 +64,7 @@ use super::{
 };
 use crate::causality::VersionVector;
 use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use crate::types::Siblings;
+use crate::types::{ElementRecords, Name, NameRange, Siblings};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -77,6 +78,8 @@ pub struct DiskOptions {
     pub cache_bytes: u64,
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
+    /// Cache for the elements of small collections.
+    pub collection_bytes: u64,
     /// Buffer for changes that are not in a table yet. Sustained writes take up to five times as much.
     pub write_buffer_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
@@ -86,11 +89,12 @@ pub struct DiskOptions {
 }
 
 impl DiskOptions {
-    /// The defaults, with `bytes` of memory for both caches together.
+    /// The defaults, with `bytes` of memory for all caches together.
     pub fn with_caches(bytes: u64) -> Self {
         Self {
-            cache_bytes: bytes / 3 * 2,
+            cache_bytes: bytes / 2,
             hot_bytes: bytes / 3,
+            collection_bytes: bytes / 6,
             write_buffer_bytes: 32 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
@@ -369,5 +373,13 @@ impl Storage for DiskStorage {
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.shared.published.load().siblings_in_line(key)?)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.shared.published.load().element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        Box::new(self.shared.published.load().element_records(key, range).map(|record| Ok(record?)))
     }
 }

@@ -56,7 +56,7 @@ impl Engine {
             let mut siblings: Vec<_> = before.siblings.iter().cloned().collect();
             siblings.iter_mut().filter(|sibling| sibling.dot == dot).for_each(|sibling| sibling.value = value.clone());
             let pointers = before.pointers.iter().filter(|pointer| pointer.dot != dot).copied();
-            self.replace_record(&write, key, &before, &Siblings::new(siblings), pointers.collect());
+            self.replace_record(&write, key, &before, &before.siblings.with(siblings), pointers.collect());
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Engine {
             };
             sibling.with(in_line.unwrap_or(Value::NotLoaded), sibling.expiry)
         });
-        let after = KeyRecord { siblings: Siblings::new(stored.collect()), pointers };
+        let after = KeyRecord { siblings: siblings.with(stored.collect()), pointers };
         for dot in unused {
             write.put(&RecordKey::Value(dot, key).encode(), None);
         }
@@ -130,7 +130,7 @@ impl Engine {
             true => Ok(sibling.clone()),
             false => Ok(Sibling { value: self.value(version, key, &stored, sibling.dot)?, ..sibling.clone() }),
         });
-        whole.collect::<Result<Vec<_>, _>>().map(Siblings::new)
+        whole.collect::<Result<Vec<_>, _>>().map(|whole| stored.siblings.with(whole))
     }
 
     /// The siblings of a key, without their out-of-line values.

@@ -1,6 +1,8 @@
 //! The keys of the engine's records, and ranges of them.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::ops::Bound;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -8,13 +10,15 @@ use crate::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::storage::StorageError;
-use crate::types::Removal;
+use crate::types::{NameRange, Removal};
 
 /// Every kind of record, in the order of their keys. A key is a [tag](Self::tag), then the fields; numbers are big endian.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RecordKey<'a> {
     /// Holds the siblings of a client's key.
     Siblings(&'a str),
+    /// Holds the siblings of an element of a client's key, by the bytes of its name. A long key is encoded as its hash.
+    Element(&'a str, &'a [u8]),
     /// Says that a client's key has more than one value. Holds nothing.
     Conflict(&'a str),
     /// Holds the parents of an incarnation.
@@ -30,7 +34,10 @@ pub(super) enum RecordKey<'a> {
 }
 
 /// The first key after all clients' keys: UTF-8 never has this byte, or a higher one.
-const AFTER_CLIENTS: &[u8] = &[0xfe];
+const AFTER_CLIENTS: &[u8] = &[0xfd];
+/// Ends the key in the record of an element. UTF-8 never has it.
+const END_OF_KEY: u8 = 0xff;
+const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
@@ -41,11 +48,13 @@ impl<'a> RecordKey<'a> {
     pub(super) fn tag(self) -> &'static [u8] {
         match self {
             Self::Siblings(_) => b"",
-            Self::Conflict(_) => AFTER_CLIENTS,
+            Self::Element(..) => AFTER_CLIENTS,
+            Self::Conflict(_) => b"\xfe",
             Self::Ancestry(_) => ANCESTRY_TAG,
             Self::Checkpoint => b"\xffcheckpoint",
             Self::FileUsage => b"\xfffiles",
-            Self::Removal(..) => b"\xffremoval/",
+            Self::Removal(Removal { waits_for_all: false, .. }, _) => b"\xffremoval/",
+            Self::Removal(Removal { waits_for_all: true, .. }, _) => b"\xffremoval-all/",
             Self::Value(..) => VALUE_TAG,
         }
     }
@@ -56,10 +65,15 @@ impl<'a> RecordKey<'a> {
         let tag = self.tag();
         match self {
             Self::Siblings(key) => key.as_bytes().into(),
+            // Clients choose the keys, so the hash must be one for which they can't find collisions.
+            Self::Element(key, name) if key.len() > MAX_KEY_BYTES_OF_ELEMENTS => {
+                [tag, &[END_OF_KEY], blake3::hash(key.as_bytes()).as_bytes(), name].concat().into()
+            }
+            Self::Element(key, name) => [tag, key.as_bytes(), &[END_OF_KEY], name].concat().into(),
             Self::Conflict(key) => [tag, key.as_bytes()].concat().into(),
             Self::Ancestry(origin) => [tag, &pair(origin.node, origin.incarnation.0)].concat().into(),
             Self::Checkpoint | Self::FileUsage => tag.into(),
-            Self::Removal(Removal { writer, at }, key) => {
+            Self::Removal(Removal { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
             }
             Self::Value(Dot { origin, counter }, key) => {
@@ -76,8 +90,24 @@ fn pair(node: NodeId, number: u64) -> [u8; 12] {
     bytes
 }
 
-pub(super) fn is_of_client(key: &[u8]) -> bool {
-    key.first() < AFTER_CLIENTS.first()
+/// The records that are listed together. Each section is sorted and flushed apart from the others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Section {
+    Keys,
+    Elements,
+    Others,
+}
+
+impl Section {
+    pub(super) const ALL: [Self; 3] = [Self::Keys, Self::Elements, Self::Others];
+
+    pub(super) fn of(key: &[u8]) -> Self {
+        match key.first().cmp(&AFTER_CLIENTS.first()) {
+            Ordering::Less => Self::Keys,
+            Ordering::Equal => Self::Elements,
+            Ordering::Greater => Self::Others,
+        }
+    }
 }
 
 /// The record of an incarnation's parents.
@@ -104,6 +134,21 @@ pub(super) struct RecordRange {
 impl RecordRange {
     pub(super) fn ancestry() -> Self {
         Self { first: ANCESTRY_TAG.into(), end: RecordKey::Checkpoint.tag().into() }
+    }
+
+    pub(super) fn elements(key: &str, names: &NameRange) -> Self {
+        let at = |name: &[u8], more: &[u8]| [&RecordKey::Element(key, name).encode(), more].concat();
+        let first = match &names.start {
+            Bound::Included(name) => at(name.as_bytes(), &[]),
+            Bound::Excluded(name) => at(name.as_bytes(), &[0]),
+            Bound::Unbounded => at(&[], &[]),
+        };
+        let end = match &names.end {
+            Bound::Included(name) => at(name.as_bytes(), &[0]),
+            Bound::Excluded(name) => at(name.as_bytes(), &[]),
+            Bound::Unbounded => at(&[u8::MAX], &[]),
+        };
+        Self { first, end }
     }
 
     /// The removals that have the writer of `through`, and are not later.
@@ -138,14 +183,21 @@ mod tests {
     fn record_keys_have_their_released_bytes() {
         let origin = Origin::new(NodeId(1), Incarnation(2));
         let removal = [&b"\xffremoval/\0\0\0\x01\0\0\0\0\0\0\0\x02"[..], &xxh3_128(b"k").to_be_bytes()].concat();
-        let golden: [(RecordKey, &[u8]); 7] = [
+        let due = |waits_for_all| Removal { waits_for_all, writer: NodeId(1), at: WallMs(2) };
+        let for_all = [b"\xffremoval-all", &removal[b"\xffremoval".len()..]].concat();
+        let long = "k".repeat(257);
+        let hashed = [b"\xfd\xff", &blake3::hash(long.as_bytes()).as_bytes()[..], b"\x02f"].concat();
+        let golden: [(RecordKey, &[u8]); 10] = [
             (RecordKey::Siblings("k"), b"k"),
             (RecordKey::Conflict("k"), b"\xfek"),
             (RecordKey::Ancestry(origin), b"\xffancestry/\0\0\0\x01\0\0\0\0\0\0\0\x02"),
             (RecordKey::Checkpoint, b"\xffcheckpoint"),
             (RecordKey::FileUsage, b"\xfffiles"),
-            (RecordKey::Removal(Removal { writer: NodeId(1), at: WallMs(2) }, "k"), &removal),
+            (RecordKey::Removal(due(false), "k"), &removal),
             (RecordKey::Value(origin.dot(3), "k"), b"\xffvalue/\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03k"),
+            (RecordKey::Removal(due(true), "k"), &for_all),
+            (RecordKey::Element("k", b"\x02f"), b"\xfdk\xff\x02f"),
+            (RecordKey::Element(&long, b"\x02f"), &hashed),
         ];
         for (key, bytes) in golden {
             assert_eq!(key.encode(), bytes, "{key:?}");

@@ -18,9 +18,6 @@ use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 /// How much of the log's end is searched for idempotency keys, rounded up to whole files.
 const RECENT_BYTES: u64 = 64 << 20;
 
-/// Ops that are replayed in one write.
-const MAX_OPS_PER_WRITE: usize = 1_024;
-
 /// Brings the engine up to the end of the log. Calls `before_files` before anything goes to disk.
 pub(super) fn recover(
     engine: &Engine,
@@ -76,7 +73,8 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
         if position <= self.after {
             return Ok(());
         }
-        self.redo.op(&op, |entry, siblings| siblings.apply(op.dot, op.hlc, position, entry))?;
+        self.redo
+            .op(&op, |entry, siblings, elements| siblings.apply_entry(op.dot, op.hlc, position, entry, elements))?;
         let Recovered { checkpoint, ancestry, .. } = &mut self.recovered;
         ancestry.insert(op.dot.origin, &op.parents);
         ancestry.advance(&mut checkpoint.vector, op.dot);
@@ -89,7 +87,7 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
         }
         let checkpoint = &mut self.recovered.checkpoint;
         (checkpoint.position, checkpoint.hlc, checkpoint.totals) = (commit.position, commit.hlc, commit.totals);
-        if self.redo.ops() >= MAX_OPS_PER_WRITE { self.write() } else { Ok(()) }
+        if self.redo.is_large() { self.write() } else { Ok(()) }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::elements;
 use super::engine::{CommitChanges, Engine};
 use super::indexes::IndexChanges;
 use super::read_versions::ReadVersion;
@@ -10,12 +11,16 @@ use crate::replica::Op;
 use crate::storage::StorageError;
 use crate::types::{Entry, Key, Siblings};
 
+/// How many ops and elements are replayed in one write.
+const MAX_PER_WRITE: usize = 1_024;
+
 /// The changes of replayed ops since the last write, collected for the next.
 pub(super) struct ReplayedChanges<'a> {
     engine: &'a Engine,
     /// As of the last write.
     version: ReadVersion,
     states: BTreeMap<Key, Siblings>,
+    elements: BTreeMap<Vec<u8>, Siblings>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     indexes: IndexChanges,
     ops: usize,
@@ -24,23 +29,34 @@ pub(super) struct ReplayedChanges<'a> {
 impl<'a> ReplayedChanges<'a> {
     pub(super) fn new(engine: &'a Engine) -> Self {
         let (states, records, indexes) = (BTreeMap::new(), Vec::new(), IndexChanges::default());
-        Self { engine, version: engine.now(), states, records, indexes, ops: 0 }
+        Self { engine, version: engine.now(), states, elements: BTreeMap::new(), records, indexes, ops: 0 }
     }
 
-    /// The number of ops that are not written yet.
-    pub(super) fn ops(&self) -> usize {
-        self.ops
+    /// Whether the changes should be written.
+    pub(super) fn is_large(&self) -> bool {
+        self.ops + self.elements.len() >= MAX_PER_WRITE
     }
 
     /// Replays an op; `apply` applies one of its entries.
-    pub(super) fn op(&mut self, op: &Op, mut apply: impl FnMut(&Entry, &mut Siblings)) -> Result<(), StorageError> {
+    pub(super) fn op(
+        &mut self,
+        op: &Op,
+        mut apply: impl FnMut(&Entry, &mut Siblings, &mut [Siblings]),
+    ) -> Result<(), StorageError> {
         for entry in &op.entries {
             let mut siblings = match self.states.remove(&entry.key) {
                 Some(siblings) => siblings,
                 None => self.engine.siblings_in_line(&self.version, &entry.key)?,
             };
             let before = siblings.summary();
-            apply(entry, &mut siblings);
+            let keys: Vec<_> = entry.elements.iter().map(|it| elements::engine_key(&entry.key, &it.name)).collect();
+            let records = keys.iter().zip(&entry.elements).map(|(key, element)| match self.elements.remove(key) {
+                Some(record) => Ok(record),
+                None => self.engine.element(&self.version, &entry.key, &element.name),
+            });
+            let mut records = records.collect::<Result<Vec<_>, _>>()?;
+            apply(entry, &mut siblings, &mut records);
+            self.elements.extend(keys.into_iter().zip(records));
             self.indexes.note(&entry.key, before, siblings.summary());
             self.states.insert(entry.key.clone(), siblings);
         }
@@ -57,7 +73,9 @@ impl<'a> ReplayedChanges<'a> {
         let states = std::mem::take(&mut self.states);
         let states = states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
         let (indexes, records) = (std::mem::take(&mut self.indexes), std::mem::take(&mut self.records));
-        self.engine.write(CommitChanges { states, indexes, records, ..CommitChanges::default() })?;
+        let elements = std::mem::take(&mut self.elements);
+        let elements = elements.iter().map(|(key, record)| (key.clone(), record)).collect();
+        self.engine.write(CommitChanges { states, elements, indexes, records, ..CommitChanges::default() })?;
         (self.version, self.ops) = (self.engine.now(), 0);
         Ok(())
     }

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
+use super::elements::{SMALL_RECORDS, SmallCollection};
 use super::generation::KeyStore;
+use super::indexes::removal_key;
 use super::read_versions::ReadVersion;
 use super::record::{RecordKey, RecordRange};
 use crate::causality::VersionVector;
 use crate::format;
 use crate::replica::Checkpoint;
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
-use crate::types::{Key, Removal, Siblings};
+use crate::types::{Address, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable};
 
+#[derive(Clone)]
 pub(super) struct DiskSnapshot {
     version: ReadVersion,
     position: u64,
@@ -31,17 +34,66 @@ impl DiskSnapshot {
         Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
     }
 
-    /// All keys after `after`, with their siblings.
-    pub(super) fn keys_after(
+    /// All records after `after`: each key, then its elements.
+    pub(super) fn records_after(
         &self,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = Result<(Key, Siblings), StorageError>> + use<> {
-        let (keys, version) = (self.keys.clone(), self.version.clone());
-        self.records(RecordRange::of(RecordKey::Siblings, "", after)).map(move |record| {
-            let (key, value) = record?;
-            let (key, siblings) = decode(&keys, &version, &key, &value)?;
-            Ok((key.into(), siblings))
+        after: Option<&Address>,
+    ) -> impl Iterator<Item = Result<(Address, Siblings), StorageError>> + use<> {
+        let rest_of_key = after.map(|Address { key, element }| {
+            self.addressed(key.clone(), &element.clone().map_or(NameRange::ALL, |name| NameRange::ALL.after(name)))
+        });
+        let snapshot = self.clone();
+        let keys = self.stored(RecordRange::of(RecordKey::Siblings, "", after.map(|after| &*after.key)));
+        let later = keys.flat_map(move |record| {
+            let own = record.and_then(|(key, value)| {
+                decode(&snapshot.keys, &snapshot.version, &key, &value).map(|(key, it)| (Address::from(key), it))
+            });
+            let with_elements = own.as_ref().ok().filter(|(_, siblings)| !siblings.tally.is_empty());
+            let elements = with_elements.map(|(address, _)| snapshot.addressed(address.key.clone(), &NameRange::ALL));
+            [own].into_iter().chain(elements.into_iter().flatten())
+        });
+        rest_of_key.into_iter().flatten().chain(later)
+    }
+
+    fn addressed(
+        &self,
+        key: Key,
+        range: &NameRange,
+    ) -> impl Iterator<Item = Result<(Address, Siblings), StorageError>> + use<> {
+        let records = self.element_records(&key, range);
+        records.map(move |record| record.map(|(name, it)| (Address { key: key.clone(), element: Some(name) }, it)))
+    }
+
+    /// The records of a key's elements, from the engine.
+    pub(super) fn element_records(
+        &self,
+        key: &str,
+        names: &NameRange,
+    ) -> impl Iterator<Item = Result<(Name, Siblings), StorageError>> + use<> {
+        let (range, start_of_name) = (RecordRange::elements(key, names), RecordKey::Element(key, &[]).encode().len());
+        let records: Box<dyn Iterator<Item = _>> = match names.is_reverse {
+            true => self.keys.engine().directed_range(&self.version, &*range.first..&*range.end, true),
+            false => Box::new(self.listed(Some(range))),
+        };
+        // The engine keeps what an iterator reads only while its read version is held.
+        let (key, keys, version) = (Key::from(key), self.keys.clone(), self.version.clone());
+        records.map(move |record| {
+            let (_held, (address, value)) = (&version, record?);
+            keys.engine().decode_element(&key, &address[start_of_name..], &value)
         })
+    }
+
+    /// Returns all records of a key's elements if they are few, and caches them.
+    fn small_collection(&self, key: &str) -> Result<Option<SmallCollection>, StorageError> {
+        if let Some(cached) = self.keys.small_collections.get(key, self.position) {
+            return Ok(Some(cached));
+        }
+        let count = self.siblings_in_line(key)?.tally.records();
+        if count > SMALL_RECORDS {
+            return Ok(None);
+        }
+        let small = SmallCollection::read(self.element_records(key, &NameRange::ALL).take(count as usize))?;
+        Ok(small.inspect(|small| self.keys.small_collections.keep(key, self.position, small)))
     }
 
     /// Whether some of the keys are known to be damaged.
@@ -82,7 +134,7 @@ impl DiskSnapshot {
     }
 
     /// The records of a range.
-    fn records(
+    fn stored(
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
@@ -124,6 +176,10 @@ impl Snapshot for DiskSnapshot {
         Ok(siblings)
     }
 
+    fn records(&self) -> &dyn KeyStates {
+        self
+    }
+
     fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
         let mut keys = Vec::new();
         for record in self.listed(RecordRange::of(RecordKey::Siblings, prefix, after)).take(limit) {
@@ -134,28 +190,34 @@ impl Snapshot for DiskSnapshot {
         Ok(keys)
     }
 
-    fn chunk(&self, after: Option<&str>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
+    fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
         let mut chunk = KeyChunk::default();
         let mut room = limit.room();
-        for record in self.records(RecordRange::of(RecordKey::Siblings, "", after)) {
-            let (key, value) = record?;
-            let (key, siblings) = decode(&self.keys, &self.version, &key, &value)?;
-            let whole = match format::siblings::is_whole(&value) {
-                true => Bytes::copy_from_slice(&value),
-                false => format::siblings::encode(&siblings).into(),
-            };
-            if !room.takes(key.len() + whole.len()) {
+        for record in self.records_after(after) {
+            let (address, siblings) = record?;
+            let whole = Bytes::from(format::siblings::encode(&siblings));
+            let name = address.element.as_ref().map_or(0, |name| name.as_bytes().len());
+            if !room.takes(address.key.len() + name + whole.len()) {
                 return Ok(chunk);
             }
-            chunk.keys.push((key.to_owned(), whole));
+            chunk.keys.push((address, whole));
         }
         chunk.is_last = true;
         Ok(chunk)
     }
 
     fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
-        let records = self.listed(Some(RecordRange::removals(through))).take(limit);
-        records.map(|record| self.keys.engine().track_damage(text(&record?.1).map(Key::from))).collect()
+        let (mut records, mut keys) = (self.listed(Some(RecordRange::removals(through))), Vec::new());
+        while keys.len() < limit
+            && let Some((record, key)) = records.next().transpose()?
+        {
+            let key = self.keys.engine().track_damage(text(&key).map(Key::from))?;
+            match self.siblings_in_line(&key)?.summary().removal {
+                Some(due) if removal_key(due, &key) == *record => keys.push(key),
+                _ => self.keys.stale_removals.note(&record, key),
+            }
+        }
+        Ok(keys)
     }
 
     fn conflicts(
@@ -165,13 +227,38 @@ impl Snapshot for DiskSnapshot {
         limit: usize,
     ) -> Result<Vec<(String, Siblings)>, StorageError> {
         let mut keys = Vec::new();
-        for record in self.records(RecordRange::of(RecordKey::Conflict, prefix, after)).take(limit) {
+        for record in self.stored(RecordRange::of(RecordKey::Conflict, prefix, after)).take(limit) {
             let (key, _) = record?;
             let key = self.keys.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?.to_owned();
             let siblings = self.siblings_uncached(&key)?;
             keys.push((key, siblings));
         }
         Ok(keys)
+    }
+}
+
+impl KeyStates for DiskSnapshot {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        Ok(Snapshot::siblings(self, key)?)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        match self.keys.small_collections.get(key, self.position) {
+            Some(small) => Ok(small.get(name)),
+            None => Ok(self.keys.engine().element(&self.version, key, name)?),
+        }
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        match self.small_collection(key) {
+            Ok(Some(SmallCollection(all))) => {
+                let (range, count) = (range.clone(), all.len());
+                let order = (0..count).map(move |at| if range.is_reverse { count - 1 - at } else { at });
+                Box::new(order.filter_map(move |at| range.contains(&all[at].0).then(|| Ok(all[at].clone()))))
+            }
+            Ok(None) => Box::new(self.element_records(key, range).map(|record| Ok(record?))),
+            Err(error) => Box::new(std::iter::once(Err(error.into()))),
+        }
     }
 }
 

@@ -10,9 +10,9 @@ use std::sync::{Arc, MutexGuard};
 use arc_swap::ArcSwap;
 
 use super::CommitState;
+use super::elements;
 use super::engine::{CommitChanges, Engine};
 use super::generation::{Generation, Generations};
-use super::indexes::IndexChanges;
 use super::record;
 use super::replayed::ReplayedChanges;
 use super::snapshot::DiskSnapshot;
@@ -21,7 +21,7 @@ use crate::format;
 use crate::replica::{Checkpoint, IncomingState, InstalledState};
 use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
-use crate::types::{Key, KeySummary, Siblings};
+use crate::types::{Address, KeySummary, Siblings};
 
 /// Keys that are written to the engine at once.
 const MAX_KEYS_PER_WRITE: usize = 1_024;
@@ -112,7 +112,7 @@ impl StateBuilder {
         for StoredOp { position, bytes, .. } in ops {
             let op = format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?;
             incoming.check_follows(&op)?;
-            redo.op(&op, |entry, siblings| incoming.apply(*position, &op, entry, siblings))?;
+            redo.op(&op, |entry, siblings, elements| incoming.apply(*position, &op, entry, siblings, elements))?;
             incoming.advance(&op);
         }
         redo.write()?;
@@ -139,15 +139,15 @@ impl StateBuilder {
         Ok((self.generation, installed, stored))
     }
 
-    /// Adds the next keys of the peer's state, in byte order. `keys` holds all of the peer's keys from the end of the
+    /// Adds the next records of the peer's state, in order. `keys` holds all of the peer's records from the end of the
     /// last call up to `through`. In the last call, `through` is `None`.
-    pub fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) -> Result<(), StorageError> {
+    pub fn put(&mut self, keys: Vec<(Address, Siblings)>, through: Option<&Address>) -> Result<(), StorageError> {
         self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
         let needed = keys.iter().map(|(_, siblings)| siblings.min_protocol()).max().unwrap_or_default();
         self.generation.engine().directory.allow(needed).map_err(StorageError::Log)?;
-        let is_behind = |key: &str| through.is_some_and(|through| key > through);
-        let own = self.own.as_ref().map(|own| own.keys_after(self.incoming.through())).into_iter().flatten();
+        let is_behind = |key: &Address| through.is_some_and(|through| key > through);
+        let own = self.own.as_ref().map(|own| own.records_after(self.incoming.through())).into_iter().flatten();
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
         let mut written = PendingKeys { engine: self.generation.engine(), states: Vec::new() };
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
@@ -167,24 +167,30 @@ impl StateBuilder {
     }
 }
 
-/// Keys of the merged state that are not in the engine yet.
+/// Records of the merged state that are not in the engine yet.
 struct PendingKeys<'a> {
     engine: &'a Engine,
-    states: Vec<(Key, Siblings)>,
+    states: Vec<(Address, Siblings)>,
 }
 
 impl PendingKeys<'_> {
-    fn add(&mut self, key: Key, siblings: Siblings) -> Result<(), StorageError> {
+    fn add(&mut self, key: Address, siblings: Siblings) -> Result<(), StorageError> {
         self.states.push((key, siblings));
         if self.states.len() < MAX_KEYS_PER_WRITE { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
-        let mut indexes = IndexChanges::default();
-        self.states.iter().for_each(|(key, siblings)| indexes.note(key, KeySummary::default(), siblings.summary()));
-        let states = self.states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
+        let mut changes = CommitChanges::default();
+        for (Address { key, element }, siblings) in &self.states {
+            if let Some(name) = element {
+                changes.elements.push((elements::engine_key(key, name), siblings));
+            } else {
+                changes.indexes.note(key, KeySummary::default(), siblings.summary());
+                changes.states.push((key, siblings));
+            }
+        }
         self.engine.compactor.wait_for_room()?;
-        self.engine.write(CommitChanges { states, indexes, ..CommitChanges::default() })?;
+        self.engine.write(changes)?;
         self.states.clear();
         seal_if_full(self.engine)
     }

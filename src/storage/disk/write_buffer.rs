@@ -15,7 +15,7 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};
 
-use super::record;
+use super::record::Section;
 
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
@@ -29,9 +29,8 @@ pub(super) type BufferedValue = Option<UserValue>;
 pub(super) struct WriteBuffer {
     hasher: RandomState,
     content: RwLock<BufferContent>,
-    /// For clients' keys, and for all others. The node lists the index of removals every second, which must not sort the
-    /// clients' keys.
-    sorted: [Mutex<SortedKeys>; 2],
+    /// One for each section. The node lists the index of removals every second, which must not sort the clients' keys.
+    sorted: [Mutex<SortedKeys>; Section::ALL.len()],
 }
 
 #[derive(Default)]
@@ -127,33 +126,40 @@ impl WriteBuffer {
         Some((!record.is_tombstone).then(|| record.value(bytes).into()))
     }
 
-    /// Returns the records of a range before the write `seqno`, in order. The range must not be empty, and must have
-    /// either only clients' keys or none.
+    /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,
+    /// and must lie in one section.
     pub(super) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,
         seqno: SeqNo,
+        is_reverse: bool,
     ) -> impl Iterator<Item = (UserKey, BufferedValue)> {
-        let (buffer, of_clients) = (self.clone(), record::is_of_client(&start));
-        self.sort_new_keys(of_clients);
-        let mut from = Bound::Included(start);
+        let (buffer, section) = (self.clone(), Section::of(&start));
+        self.sort_new_keys(section);
+        let (mut from, mut end) = (Bound::Included(start), end);
         let batches = iter::from_fn(move || {
-            let sorted = self.sorted[usize::from(of_clients)].lock().unwrap_or_else(PoisonError::into_inner);
-            let keys = sorted.keys.range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end)));
-            let keys: Vec<_> = keys.take(KEYS_PER_LOCK).cloned().collect();
-            from = Bound::Excluded(keys.last()?.clone());
+            let sorted = self.sorted[section as usize].lock().unwrap_or_else(PoisonError::into_inner);
+            let keys = sorted.keys.range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end))).cloned();
+            let keys: Vec<_> =
+                if is_reverse { keys.rev().take(KEYS_PER_LOCK).collect() } else { keys.take(KEYS_PER_LOCK).collect() };
+            let last = keys.last()?.clone();
+            if is_reverse {
+                end = last
+            } else {
+                from = Bound::Excluded(last)
+            }
             Some(keys)
         });
         batches.flatten().filter_map(move |key| buffer.get(&key, seqno).map(|value| (key, value)))
     }
 
-    fn sort_new_keys(&self, of_clients: bool) {
-        let mut sorted = self.sorted[usize::from(of_clients)].lock().unwrap_or_else(PoisonError::into_inner);
+    fn sort_new_keys(&self, section: Section) {
+        let mut sorted = self.sorted[section as usize].lock().unwrap_or_else(PoisonError::into_inner);
         let (count, mut new) = (self.record_count(), Vec::new());
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
             let BufferContent { bytes, records, .. } = &*self.content();
             let records = records[first..count].iter().take(KEYS_PER_LOCK).filter(|record| record.previous.is_none());
-            let keys = records.map(|record| record.key(bytes)).filter(|key| record::is_of_client(key) == of_clients);
+            let keys = records.map(|record| record.key(bytes)).filter(|key| Section::of(key) == section);
             new.extend(keys.map(UserKey::from));
         }
         // Building a set anew is faster than many inserts.

@@ -96,6 +96,14 @@ impl Keyspace<'_> {
         }
     }
 
+    /// Whether a collection has at most so many elements. Never counts more than these.
+    pub fn is_at_most(&self, key: &str, kind: CollectionType, most: usize) -> Result<bool> {
+        match self.collection(key, kind)?.as_ref().and_then(Item::collection).map_or(Some(0), |it| it.count) {
+            Some(count) => Ok(count <= most as u64),
+            None => Ok(self.elements(key, kind, &NameRange::of(kind))?.nth(most).transpose()?.is_none()),
+        }
+    }
+
     /// Returns the value of an element.
     pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
         let item = self.collection(key, kind)?;

@@ -1,0 +1,100 @@
+//! Random elements. The store can't find the n-th element, so only choices from a small collection are uniform. In a larger
+//! one, a choice follows random branches of the names, and is likelier to end where few names share a prefix.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use itertools::Itertools;
+
+use super::elements::{ElementList, SMALL_COLLECTION};
+use crate::redis::call::Call;
+use crate::redis::error::{Result, within};
+use crate::types::{CollectionType, Element, Name, NameRange};
+
+/// A choice ends among so many elements.
+const LEAF_ELEMENTS: usize = 16;
+/// More elements than this are taken in runs of neighbours.
+const MAX_CHOICES: usize = 32;
+
+/// Returns `count` different elements, or all if there are fewer. A negative count allows repeats.
+pub(super) fn sample(call: &Call, key: &str, kind: CollectionType, count: i64) -> Result<Vec<Element>> {
+    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    if count < 0 && call.keys.collection(key, kind)?.is_some() {
+        within(wanted, call.server.options.limits.entries, "random elements", "CAUSEWAY_MAX_ENTRIES")?;
+    }
+    let mut list = ElementList::new(call);
+    if call.keys.is_at_most(key, kind, SMALL_COLLECTION.max(wanted.saturating_mul(4)))? {
+        take_uniform(call, key, kind, count, &mut list)?;
+    } else {
+        take_runs(call, key, kind, wanted, &mut list)?;
+    }
+    fastrand::shuffle(&mut list.elements);
+    Ok(list.elements)
+}
+
+fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, list: &mut ElementList) -> Result<()> {
+    let (length, wanted) = (call.keys.len(key, kind)?, count.unsigned_abs());
+    let repeated = 0..if count < 0 && length > 0 { wanted } else { 0 };
+    let mut repeated: Vec<_> = repeated.map(|_| fastrand::u64(..length)).collect();
+    repeated.sort_unstable();
+    let mut repeated = repeated.into_iter().peekable();
+    for (index, element) in (0..length).zip(call.keys.elements(key, kind, &NameRange::of(kind))?) {
+        let element = element?;
+        if count >= 0 && fastrand::u64(index..length) - index < wanted - list.elements.len() as u64 {
+            list.push(element.clone())?;
+        }
+        while repeated.next_if_eq(&index).is_some() {
+            list.push(element.clone())?;
+        }
+    }
+    Ok(())
+}
+
+/// The collection has more than `wanted` elements, so each run adds some.
+fn take_runs(call: &Call, key: &str, kind: CollectionType, wanted: usize, list: &mut ElementList) -> Result<()> {
+    let (mut taken, all) = (BTreeSet::new(), NameRange::of(kind));
+    while taken.len() < wanted
+        && let Some(start) = choose(call, key, kind)?
+    {
+        let from = NameRange { start: Bound::Included(start), ..all.clone() };
+        let around = [from, all.clone()].into_iter().map(|range| call.keys.elements(key, kind, &range));
+        let goal = wanted.min(taken.len() + wanted.div_ceil(MAX_CHOICES));
+        for element in around.flatten_ok() {
+            let element = element??;
+            if taken.insert(element.address.clone()) {
+                list.push(element)?;
+            }
+            if taken.len() == goal {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the address of a random element.
+fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> {
+    let read = |range: &NameRange, count| -> Result<Vec<Name>> {
+        call.keys.elements(key, kind, range)?.take(count).map(|element| Ok(element?.address)).collect()
+    };
+    let mut range = NameRange::of(kind);
+    loop {
+        let first = read(&range, LEAF_ELEMENTS + 1)?;
+        let last = if first.len() > LEAF_ELEMENTS { read(&range.clone().reversed(), 1)?.pop() } else { None };
+        let Some(last) = last else { return Ok(fastrand::choice(first)) };
+        let (low, high) = (&first[0].as_bytes()[1..], &last.as_bytes()[1..]);
+        // All names in the range share these bytes. The next one chooses the branch.
+        let shared = low.iter().zip(high).take_while(|(one, other)| one == other).count();
+        // Ranges can't tell apart what follows the start of long names.
+        if shared >= Name::SHORT_BYTES {
+            return Ok(fastrand::choice(first));
+        }
+        if low.len() == shared && fastrand::usize(..LEAF_ELEMENTS) == 0 {
+            return Ok(first.into_iter().next());
+        }
+        let least = first.iter().find_map(|name| name.as_bytes()[1..].get(shared)).unwrap_or(&high[shared]);
+        let probe = Name::new(kind, &[&high[..shared], &[fastrand::u8(*least..=high[shared])]].concat());
+        let Some(next) = read(&NameRange { start: Bound::Included(probe), ..range }, 1)?.pop() else { return Ok(None) };
+        range = NameRange::with_prefix(kind, &next.as_bytes()[1..=shared + 1]);
+    }
+}

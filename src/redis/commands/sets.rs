@@ -1,0 +1,162 @@
+//! Sets.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use super::elements::{self, ElementList};
+use super::random;
+use crate::redis::call::Call;
+use crate::redis::error::{Result, SYNTAX, error};
+use crate::redis::numbers::integer;
+use crate::redis::reply::Reply;
+use crate::types::CollectionType::Set;
+use crate::types::{Element, NameRange};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum SetOperation {
+    Intersection,
+    Union,
+    Difference,
+}
+
+fn members(elements: Vec<Element>) -> Vec<Reply> {
+    elements.into_iter().map(|member| member.name.into()).collect()
+}
+
+pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
+    let (key, mut added) = (call.key()?, 0_usize);
+    for member in call.args.clone() {
+        added += usize::from(call.keys.put_element(&key, Set, member, b"")?);
+    }
+    Ok(added.into())
+}
+
+pub(super) fn smismember(call: &mut Call) -> Result<Reply> {
+    elements::look_up(call, Set, |value| value.is_some().into())
+}
+
+pub(super) fn smembers(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    Ok(Reply::Set(members(elements::all(call, &key, Set, false)?)))
+}
+
+pub(super) fn smove(call: &mut Call) -> Result<Reply> {
+    let (from, to, member) = (call.key()?, call.key()?, call.bytes()?);
+    if call.keys.collection(&from, Set)?.is_none() {
+        return Ok(false.into());
+    }
+    call.keys.collection(&to, Set)?;
+    if from == to {
+        return Ok(call.keys.element(&from, Set, member)?.is_some().into());
+    }
+    let is_moved = call.keys.remove_element(&from, Set, member)?;
+    if is_moved {
+        call.keys.put_element(&to, Set, member, b"")?;
+    }
+    Ok(is_moved.into())
+}
+
+pub(super) fn srandmember(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    match call.args.len() {
+        0 => Ok(members(random::sample(call, &key, Set, 1)?).pop().into()),
+        1 => {
+            let count = call.integer_between(-i64::MAX, i64::MAX)?;
+            Ok(Reply::Array(members(random::sample(call, &key, Set, count)?)))
+        }
+        _ => Err(SYNTAX),
+    }
+}
+
+pub(super) fn spop(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let count = match call.args.len() {
+        0 => None,
+        1 => Some(at_least(0, call.bytes()?, "value is out of range, must be positive")?),
+        _ => return Err(SYNTAX),
+    };
+    let popped = random::sample(call, &key, Set, count.unwrap_or(1))?;
+    for member in &popped {
+        call.keys.remove_element(&key, Set, &member.name)?;
+    }
+    Ok(if count.is_some() { Reply::Set(members(popped)) } else { members(popped).pop().into() })
+}
+
+fn at_least(least: i64, text: &[u8], problem: &'static str) -> Result<i64> {
+    integer(text).filter(|number| *number >= least).ok_or(error(problem))
+}
+
+/// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union may come twice.
+fn combine(
+    call: &Call,
+    operation: SetOperation,
+    keys: &[Cow<'_, str>],
+    mut take: impl FnMut(Element) -> Result<bool>,
+) -> Result<()> {
+    let sizes = keys.iter().map(|key| Ok(call.keys.len(key, Set)?)).collect::<Result<Vec<_>>>()?;
+    let smallest = (0..keys.len()).min_by_key(|index| sizes[*index]).unwrap_or(0);
+    let walked = match operation {
+        SetOperation::Intersection => smallest..smallest + 1,
+        SetOperation::Union => 0..keys.len(),
+        SetOperation::Difference => 0..1,
+    };
+    let others = (0..keys.len()).filter(|index| !walked.contains(index));
+    for key in &keys[walked.clone()] {
+        'members: for member in call.keys.elements(key, Set, &NameRange::of(Set))? {
+            call.check_duration()?;
+            let member = member?;
+            for other in others.clone() {
+                if call.keys.element(&keys[other], Set, &member.name)?.is_some()
+                    == (operation == SetOperation::Difference)
+                {
+                    continue 'members;
+                }
+            }
+            if !take(member)? {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Takes the remaining arguments as the keys of an operation, and returns its result.
+fn result(call: &mut Call, operation: SetOperation) -> Result<Vec<Element>> {
+    let (keys, mut list, mut taken) = (call.all_keys()?, ElementList::new(call), BTreeSet::new());
+    combine(call, operation, &keys, |member| {
+        let is_new = operation != SetOperation::Union || taken.insert(member.address.clone());
+        if is_new { list.push(member).map(|()| true) } else { Ok(true) }
+    })?;
+    Ok(list.elements)
+}
+
+pub(super) fn read_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
+    Ok(Reply::Set(members(result(call, operation)?)))
+}
+
+pub(super) fn store_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
+    let (key, members) = (call.key()?, result(call, operation)?);
+    call.keys.delete(&key)?;
+    for member in &members {
+        call.keys.put_element(&key, Set, &member.name, b"")?;
+    }
+    Ok(members.len().into())
+}
+
+pub(super) fn sintercard(call: &mut Call) -> Result<Reply> {
+    let count = at_least(1, call.bytes()?, "numkeys should be greater than 0")?;
+    let count = usize::try_from(count).ok().filter(|count| *count <= call.args.len());
+    let count = count.ok_or(error("Number of keys can't be greater than number of args"))?;
+    call.check_key_count(count)?;
+    let (keys, mut limit) = ((0..count).map(|_| call.key()).collect::<Result<Vec<_>>>()?, 0);
+    while let Some(option) = call.option() {
+        let number = call.bytes().ok().filter(|_| option == "limit").ok_or(SYNTAX)?;
+        limit = at_least(0, number, "LIMIT can't be negative")?;
+    }
+    let mut found = 0;
+    combine(call, SetOperation::Intersection, &keys, |_| {
+        found += 1;
+        Ok(found != limit)
+    })?;
+    Ok(Reply::Integer(found))
+}
