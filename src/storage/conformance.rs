@@ -120,9 +120,9 @@ pub(super) fn values(siblings: &Siblings) -> Vec<&str> {
 /// Applies an entry of an op to the siblings of its key.
 fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &Entry) -> KeyUpdate {
     let before = siblings.summary();
-    siblings.apply(dot, hlc, position, entry);
-    let sum = entry.value.as_ref().and_then(Value::part);
-    KeyUpdate { key: entry.key.clone(), before, siblings: siblings.clone(), sum }
+    siblings.apply_entry(dot, hlc, position, entry, &mut []);
+    let sum = if let Some(Value::OldPart(part)) = entry.value { Some(part) } else { None };
+    KeyUpdate { key: entry.key.clone(), before, siblings: siblings.clone(), elements: Vec::new(), sum }
 }
 
 fn stored(append: &Append) -> StoredOp {

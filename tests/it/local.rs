@@ -303,7 +303,7 @@ async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle
 async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push, up: &AtomicBool) {
     let snapshot = from.snapshot().unwrap();
     let keys = snapshot.chunk(None, BatchLimit { ops: usize::MAX, bytes: usize::MAX }).unwrap().keys;
-    let keys = keys.iter().map(|(key, bytes)| (key.as_str().into(), format::siblings::decode(bytes).unwrap()));
+    let keys = keys.iter().map(|(key, bytes)| (key.clone(), format::siblings::decode(bytes).unwrap()));
     let keys: Vec<_> = keys.collect();
     let (vector, ancestry) = (snapshot.vector().clone(), (*from.view().ancestry).clone());
     let head = Some(StateHead { vector, ancestry, keys: keys.len() as u64 });

@@ -73,12 +73,12 @@ pub fn push(input: &[u8]) {
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
         252 => same(&sealed(rest), state_transfer::decode_answer, state_transfer::encode_answer),
         253 => same(&sealed(rest), state_transfer::decode_chunk, |chunk| {
-            let stored = chunk.keys.iter().map(|(key, read)| (key.to_string(), siblings::encode(read)));
+            let stored = chunk.keys.iter().map(|(key, read)| (key.clone(), siblings::encode(read)));
             let keys: Vec<_> = stored.collect();
             state_transfer::encode_chunk(
                 &chunk.push,
                 chunk.transfer,
-                chunk.after.as_deref(),
+                chunk.after.as_ref(),
                 chunk.head.as_ref(),
                 &keys,
                 chunk.is_last,
@@ -130,7 +130,7 @@ pub fn backup_file(input: &[u8]) {
     let (mut writer, mut written) = backup::BackupWriter::begin(head);
     for part in behind {
         if let backup::BackupPart::Keys(keys) = part {
-            let stored = keys.iter().map(|(key, read)| (key.to_string(), siblings::encode(read)));
+            let stored = keys.iter().map(|(key, read)| (key.clone(), siblings::encode(read)));
             written.extend(writer.keys(&stored.collect::<Vec<_>>()).expect("it was no longer when it was read"));
         }
     }

@@ -12,7 +12,7 @@ use causeway_protocol::replica::{
     Append, Effect, IdempotentRequest, Input, KeyStates, LinkId, MonoMs, Now, Op, Recovered, Replaces, Replica,
     ReplicaOptions, RequestId, Seed, Totals, Unreadable, Write,
 };
-use causeway_protocol::types::{Key, Siblings};
+use causeway_protocol::types::{ElementRecords, Key, Name, NameRange, Siblings};
 
 use super::{base64url, sealed};
 
@@ -36,12 +36,22 @@ pub fn replica(input: &[u8]) {
     node.check();
 }
 
+/// The records of the keys, and of their elements.
 #[derive(Default)]
-struct Store(BTreeMap<Key, Siblings>);
+struct Store(BTreeMap<Key, Siblings>, BTreeMap<Key, BTreeMap<Name, Siblings>>);
 
 impl KeyStates for Store {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.0.get(key).cloned().unwrap_or_default())
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        Ok(self.1.get(key).and_then(|elements| elements.get(name)).cloned().unwrap_or_default())
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        let records = self.1.get(key).map(|elements| range.select(elements)).into_iter().flatten();
+        Box::new(records.filter(|(_, it)| !it.is_empty()).map(|(name, record)| Ok((name.clone(), record.clone()))))
     }
 }
 
@@ -146,7 +156,10 @@ impl Node {
         for append in self.appended.drain(..) {
             self.recovered.ancestry.insert(append.op.dot.origin, &append.op.parents);
             self.recovered.keyed.note(append.position, &append.op);
-            self.store.0.extend(append.states.into_iter().map(|state| (state.key, state.siblings)));
+            for state in append.states {
+                self.store.1.entry(state.key.clone()).or_default().extend(state.elements);
+                self.store.0.insert(state.key, state.siblings);
+            }
         }
         self.store.0.retain(|_, siblings| !siblings.is_empty());
         self.handle(Input::Persisted { through });
@@ -166,9 +179,9 @@ impl Node {
         assert_eq!(view.vector, self.recovered.checkpoint.vector, "what is visible is not what is durable");
         let mut counted = Totals::default();
         for siblings in self.store.0.values() {
-            counted.keys += 1;
-            counted.conflicts += u64::from(siblings.len() > 1);
-            counted.siblings += siblings.len() as u64;
+            counted.keys += u64::from(siblings.value_count() > 0);
+            counted.conflicts += u64::from(siblings.value_count() > 1);
+            counted.siblings += siblings.value_count() as u64;
         }
         assert_eq!(view.totals, counted, "keys are not counted right");
         assert!(view.waiting_ops <= 4, "the delivery buffer has {} ops", view.waiting_ops);

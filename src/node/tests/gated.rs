@@ -11,7 +11,7 @@ use crate::storage::{
     CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, PeerState, Snapshot, StateBuilder, Storage,
     StorageError, StoreIdentity,
 };
-use crate::types::Siblings;
+use crate::types::{ElementRecords, Name, NameRange, Siblings};
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
 pub(super) struct Gated {
@@ -63,6 +63,14 @@ impl Gated {
 impl KeyStates for Gated {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.inner.siblings(key)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.inner.element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        self.inner.elements(key, range)
     }
 }
 

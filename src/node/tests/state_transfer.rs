@@ -42,9 +42,9 @@ impl Peer {
     /// The chunk of `keys` keys after the key `after`.
     fn chunk(&self, after: Option<&str>, keys: usize) -> TransferChunk {
         let limit = BatchLimit { ops: keys, bytes: 1 << 20 };
-        let KeyChunk { keys, is_last } = self.storage.snapshot().unwrap().chunk(after, limit).unwrap();
-        let decode =
-            |(key, bytes): (String, bytes::Bytes)| (key.into(), crate::format::siblings::decode(&bytes).unwrap());
+        let KeyChunk { keys, is_last } =
+            self.storage.snapshot().unwrap().chunk(after.map(Into::into).as_ref(), limit).unwrap();
+        let decode = |(key, bytes): (_, bytes::Bytes)| (key, crate::format::siblings::decode(&bytes).unwrap());
         let statement = Statement {
             node: self.node,
             boot: self.boot,

@@ -57,7 +57,7 @@ fn many_stars_do_not_take_exponential_time() {
 #[test]
 fn the_oldest_cursors_are_forgotten_and_never_name_another_key() {
     let cursors = ScanCursors::new();
-    let key = |number: usize| format!("{number:01000}");
+    let key = |number: usize| format!("{number:01000}").into_bytes();
     let given: Vec<_> = (0..10_000).map(|number| cursors.remember(key(number).into())).collect();
     let forgotten = given.iter().take_while(|cursor| cursors.find(**cursor).is_none()).count();
     assert!((1_000..3_000).contains(&forgotten), "{forgotten}");

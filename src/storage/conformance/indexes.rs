@@ -29,7 +29,7 @@ struct Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = proptest::sample::subsequence((0..KEYS.len()).collect::<Vec<_>>(), 1..=2);
-    let values = vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::Part(i128::MIN)];
+    let values = vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::OldPart(i128::MIN)];
     let value = proptest::option::weighted(0.7, proptest::sample::select(values));
     let ttl = proptest::option::of(prop_oneof![Just(Ttl::Unlimited), (1..100_u64).prop_map(Ttl::Millis)]);
     let step = (keys, value, ttl, any::<u32>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(
@@ -121,7 +121,7 @@ pub(super) fn conflicts_and_removals_are_listed(options: DiskOptions) {
                 prop_assert_eq!(found, model.conflicts(prefix, after, limit));
             }
             for (writer, at) in [(0, 0), (0, 60_050), (0, u64::MAX), (1, u64::MAX)] {
-                let through = Removal { writer: NodeId(writer), at: WallMs(at) };
+                let through = Removal { waits_for_all: false, writer: NodeId(writer), at: WallMs(at) };
                 let mut found = snapshot.removals(through, 9).unwrap();
                 found.sort();
                 prop_assert_eq!(found, model.removals(through));

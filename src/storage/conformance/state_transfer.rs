@@ -16,6 +16,7 @@ use super::{
 };
 use crate::format;
 use crate::replica::{Append, InstalledState, KeyStates, LEAP, Totals};
+use crate::types::Address;
 
 const KEYS: [&str; 6] = ["a", "a/b", "b", "c", "é", "z"];
 
@@ -91,9 +92,9 @@ impl Node {
         PeerState { vector: self.checkpoint.vector.clone(), ancestry: self.ancestry.clone() }
     }
 
-    fn keys(&self) -> Vec<(Key, Siblings)> {
+    fn keys(&self) -> Vec<(Address, Siblings)> {
         let keys = self.states.iter().filter(|(_, siblings)| !siblings.is_empty());
-        keys.map(|(key, siblings)| (key.clone(), siblings.clone())).collect()
+        keys.map(|(key, siblings)| (key.clone().into(), siblings.clone())).collect()
     }
 
     /// Continues from the state that the store has installed.
@@ -207,9 +208,9 @@ pub(super) fn abandoned_state_transfer_leaves_nothing(options: DiskOptions) {
     commit(&store, &[append], &own);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
     let mut given_up = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
-    given_up.put(peer.keys(), Some("yours")).unwrap();
+    given_up.put(peer.keys(), Some(&"yours".into())).unwrap();
     let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
-    builder.put(peer.keys(), Some("yours")).unwrap();
+    builder.put(peer.keys(), Some(&"yours".into())).unwrap();
     match given_up.put(vec![], None) {
         Ok(()) => assert!(store.install(given_up).is_err(), "another was begun"),
         Err(_) => drop(given_up),
@@ -235,13 +236,13 @@ pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
     let mut builder = begin();
     let reversed = vec![keys[1].clone(), keys[0].clone()];
     assert!(builder.put(reversed, None).is_err());
-    assert!(builder.put(vec![keys[1].clone()], Some("a")).is_err(), "behind what it says");
-    builder.put(vec![keys[0].clone()], Some("a")).unwrap();
-    assert!(builder.put(vec![keys[0].clone()], Some("b")).is_err(), "twice");
+    assert!(builder.put(vec![keys[1].clone()], Some(&"a".into())).is_err(), "behind what it says");
+    builder.put(vec![keys[0].clone()], Some(&"a".into())).unwrap();
+    assert!(builder.put(vec![keys[0].clone()], Some(&"b".into())).is_err(), "twice");
     assert!(builder.replay_log().is_err(), "not all are there");
     assert!(store.install(builder).is_err());
     let mut builder = begin();
-    builder.put(vec![], Some("a")).unwrap();
+    builder.put(vec![], Some(&"a".into())).unwrap();
     builder.put(keys[1..].to_vec(), None).unwrap();
     assert!(builder.put(vec![], None).is_err(), "that was the end");
     store.install(builder).unwrap();
@@ -289,14 +290,14 @@ pub(super) fn chunks_add_up_to_the_snapshot(options: DiskOptions) {
     let snapshot = store.snapshot().unwrap();
     let append = own.write(&[("later", Some("not in it"))], false);
     commit(&store, &[append], &own);
-    let expected: Vec<_> = own.keys().into_iter().filter(|(key, _)| &**key != "later").collect();
+    let expected: Vec<_> = own.keys().into_iter().filter(|(key, _)| &*key.key != "later").collect();
     for limit in [ALL, BatchLimit { ops: 2, ..ALL }, BatchLimit { bytes: 200, ..ALL }, BatchLimit { ops: 0, bytes: 0 }]
     {
-        let mut found: Vec<(Key, Siblings)> = Vec::new();
+        let mut found: Vec<(Address, Siblings)> = Vec::new();
         loop {
-            let KeyChunk { keys, is_last } = snapshot.chunk(found.last().map(|(key, _)| &**key), limit).unwrap();
+            let KeyChunk { keys, is_last } = snapshot.chunk(found.last().map(|(key, _)| key), limit).unwrap();
             assert!(keys.len() <= limit.ops.max(1) && (!keys.is_empty() || is_last));
-            found.extend(keys.into_iter().map(|(key, bytes)| (key.into(), format::siblings::decode(&bytes).unwrap())));
+            found.extend(keys.into_iter().map(|(key, bytes)| (key, format::siblings::decode(&bytes).unwrap())));
             if is_last {
                 break;
             }

@@ -56,8 +56,8 @@ async fn backup_is_a_snapshot_at_request_time() {
     assert_eq!(included, vector);
     assert_eq!(keys.len(), 60);
     for (number, (key, siblings)) in keys.iter().enumerate() {
-        assert_eq!(**key, format!("key{number:02}"));
-        assert!(siblings.len() == 1 && siblings.iter().all(|sibling| sibling.value.size() == 512 << 10), "{key}");
+        assert_eq!(*key.key, format!("key{number:02}"));
+        assert!(siblings.len() == 1 && siblings.iter().all(|sibling| sibling.value.size() == 512 << 10), "{key:?}");
     }
 
     let reply = node.request(Method::HEAD, "/backup").send().await.unwrap();

@@ -10,7 +10,7 @@ use causeway::storage::{
     BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, MergeBase, PeerState, Snapshot, StateBuilder,
     Storage, StorageError,
 };
-use causeway::types::{Key, Removal, Siblings};
+use causeway::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
 
 pub(crate) struct Faulty {
     inner: Box<dyn Storage>,
@@ -54,6 +54,15 @@ impl KeyStates for Faulty {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.check(&self.fail_reads)?;
         KeyStates::siblings(&*self.inner, key)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.check(&self.fail_reads)?;
+        self.inner.element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        self.inner.elements(key, range)
     }
 }
 
@@ -99,6 +108,20 @@ impl Storage for Faulty {
 /// A snapshot whose keys can't be read.
 struct UnreadableSnapshot(Arc<dyn Snapshot>);
 
+impl KeyStates for UnreadableSnapshot {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        Ok(Snapshot::siblings(self, key)?)
+    }
+
+    fn element(&self, key: &str, _: &Name) -> Result<Siblings, Unreadable> {
+        KeyStates::siblings(self, key)
+    }
+
+    fn elements(&self, key: &str, _: &NameRange) -> ElementRecords<'_> {
+        Box::new(KeyStates::siblings(self, key).err().map(Err).into_iter())
+    }
+}
+
 impl Snapshot for UnreadableSnapshot {
     fn vector(&self) -> &VersionVector {
         self.0.vector()
@@ -108,11 +131,15 @@ impl Snapshot for UnreadableSnapshot {
         Err(StorageError::Damaged { record: format!("key {key}"), problem: "its checksum is wrong".to_owned() })
     }
 
+    fn records(&self) -> &dyn KeyStates {
+        self
+    }
+
     fn keys(&self, _: &str, _: Option<&str>, _: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
     }
 
-    fn chunk(&self, _: Option<&str>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
+    fn chunk(&self, _: Option<&Address>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
     }
 

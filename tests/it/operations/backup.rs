@@ -83,7 +83,7 @@ fn keys(file: &Path) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     while let Some(part) = reader.next_part().unwrap() {
         if let BackupPart::Keys(found) = part {
-            keys.extend(found.into_iter().map(|(key, _)| key.to_string()));
+            keys.extend(found.into_iter().map(|(address, _)| address.key.to_string()));
         }
     }
     reader.check_whole().unwrap();

@@ -5,20 +5,20 @@ use proptest::prelude::*;
 use super::examples;
 use super::strategies::{any_backup_head, any_keys};
 use crate::format::backup::{
-    BackupEnd, BackupHead, BackupPart, BackupReader, BackupWriter, MAX_PART_BYTES, decode_part, encode_part,
+    BackupEnd, BackupHead, BackupPart, BackupReader, BackupWriter, MAX_PART_BYTES, count_keys, decode_part, encode_part,
 };
 use crate::format::op::MAX_KEY_BYTES;
 use crate::format::{FormatError, siblings};
-use crate::types::{Key, Siblings};
+use crate::types::{Address, Siblings};
 
-type Keys = Vec<(Key, Siblings)>;
+type Keys = Vec<(Address, Siblings)>;
 
 /// The parts of a backup as a node writes it: from stored keys, `at_once` in each part.
 pub(super) fn parts(head: &BackupHead, keys: &Keys, at_once: usize) -> Vec<Vec<u8>> {
     let (mut writer, first) = BackupWriter::begin(head);
     let mut parts = vec![first];
     for keys in keys.chunks(at_once) {
-        let stored = keys.iter().map(|(key, siblings)| (key.to_string(), siblings::encode(siblings)));
+        let stored = keys.iter().map(|(key, siblings)| (key.clone(), siblings::encode(siblings)));
         parts.push(writer.keys(&stored.collect::<Vec<_>>()).unwrap());
     }
     parts.push(writer.end());
@@ -35,7 +35,7 @@ pub(super) fn read(bytes: &[u8], at_a_time: usize) -> Result<(BackupHead, Keys),
             match part {
                 BackupPart::Head(first) => head = Some(*first),
                 BackupPart::Keys(keys) => found.extend(keys),
-                BackupPart::End(end) => assert_eq!(end.keys, found.len() as u64),
+                BackupPart::End(end) => assert_eq!(end.keys, count_keys(&found)),
             }
         }
     }
@@ -146,7 +146,10 @@ fn invalid_backup_keys_are_refused() {
     assert_eq!(problem_of(&|keys| keys.reverse()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[1] = keys[0].clone()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[0].0 = "".into()), "a key is empty or too long");
-    assert_eq!(problem_of(&|keys| keys[1].0 = "z".repeat(MAX_KEY_BYTES + 1).into()), "a key is empty or too long");
+    assert_eq!(
+        problem_of(&|keys| keys[1].0 = "z".repeat(MAX_KEY_BYTES + 1).as_str().into()),
+        "a key is empty or too long"
+    );
     assert_eq!(problem_of(&|keys| keys.clear()), "it has no keys");
     assert_eq!(problem_of(&|keys| keys[0].1 = Siblings::default()), "it has no siblings");
 }

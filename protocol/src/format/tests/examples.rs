@@ -17,7 +17,7 @@ use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, Transf
 use crate::replica::{
     Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
 };
-use crate::types::{Entry, Expiry, Key, Map, Sibling, Siblings, Ttl, Value};
+use crate::types::{Address, Entry, Expiry, Map, Sibling, Siblings, Ttl, Value};
 
 pub(super) fn origin(node: u32, incarnation: u64) -> Origin {
     Origin::new(NodeId(node), Incarnation(incarnation))
@@ -179,7 +179,7 @@ pub(super) fn backup_head() -> BackupHead {
 }
 
 /// The head and the keys of a backup.
-pub(super) fn backup() -> (BackupHead, Vec<(Key, Siblings)>) {
+pub(super) fn backup() -> (BackupHead, Vec<(Address, Siblings)>) {
     (backup_head(), chunk().keys)
 }
 
@@ -309,7 +309,7 @@ pub(super) fn extended_op() -> Op {
     let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
     let entries = vec![
         Entry::new("b".into(), Some(Value::from_bytes(b"\xff")), vec![]),
-        touching(Entry::new("c".into(), Some(Value::Part(-2)), vec![dot(4, 5, 6)])),
+        touching(Entry::new("c".into(), Some(Value::OldPart(-2)), vec![dot(4, 5, 6)])),
         touching(Entry::new("t".into(), None, vec![])),
     ];
     let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
@@ -326,7 +326,7 @@ pub(super) fn extended_op() -> Op {
 
 pub(super) fn extended_siblings() -> Siblings {
     Siblings::new(vec![
-        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Part(-2)),
+        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::OldPart(-2)),
         Sibling { expiry: expiry(), ..Sibling::new(dot(4, 5, 6), Hlc(99), 2, Value::NotLoaded) },
     ])
 }
@@ -335,7 +335,7 @@ pub(super) fn map() -> Value {
     let mut map = Map::default();
     map.set(b"b", None, Hlc(99));
     map.set(b"a", Some(b"\xff"), Hlc(7));
-    Value::Map(map.into())
+    Value::OldMap(map.into())
 }
 
 pub(super) fn identity_with_versions() -> StoredIdentity {

@@ -11,10 +11,10 @@ use crate::types::Siblings;
 
 /// Encodes a chunk as its sender does, from stored keys.
 pub(super) fn write_chunk(chunk: &TransferChunk) -> Vec<u8> {
-    let stored = chunk.keys.iter().map(|(key, siblings)| (key.to_string(), siblings::encode(siblings)));
+    let stored = chunk.keys.iter().map(|(key, siblings)| (key.clone(), siblings::encode(siblings)));
     let keys: Vec<_> = stored.collect();
     let TransferChunk { push, transfer, after, head, is_last, .. } = chunk;
-    encode_chunk(push, *transfer, after.as_deref(), head.as_ref(), &keys, *is_last)
+    encode_chunk(push, *transfer, after.as_ref(), head.as_ref(), &keys, *is_last)
 }
 
 proptest! {
@@ -57,7 +57,7 @@ fn malformed_chunk_is_refused() {
     assert_eq!(problem_of(|chunk| chunk.keys.reverse()), unordered);
     assert_eq!(problem_of(|chunk| chunk.keys[1] = chunk.keys[0].clone()), unordered);
     assert_eq!(problem_of(|chunk| chunk.keys[0].0 = "".into()), size);
-    assert_eq!(problem_of(|chunk| chunk.keys[1].0 = "z".repeat(MAX_KEY_BYTES + 1).into()), size);
+    assert_eq!(problem_of(|chunk| chunk.keys[1].0 = "z".repeat(MAX_KEY_BYTES + 1).as_str().into()), size);
     assert_eq!(problem_of(|chunk| chunk.head = None), head);
     assert_eq!(problem_of(|chunk| chunk.after = Some("a".into())), head);
     let later = |chunk: &mut TransferChunk, after: &str| (chunk.head, chunk.after) = (None, Some(after.into()));

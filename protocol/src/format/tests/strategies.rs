@@ -16,7 +16,10 @@ use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, Transf
 use crate::replica::{
     Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
 };
-use crate::types::{Entry, Expiry, Key, Map, Sibling, Siblings, Value};
+use crate::types::{
+    Address, CollectionType, DataType, ElementEntry, Entry, Expiry, Map, Meta, Name, Part, Reset, Sibling, Siblings,
+    Value,
+};
 
 fn any_counter() -> impl Strategy<Value = u64> {
     prop_oneof![1u64..5, 1..=MAX_COUNTER]
@@ -46,8 +49,61 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
 
 fn any_value() -> impl Strategy<Value = Value> {
     let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
-    let counter = any::<i128>().prop_map(Value::Part);
-    prop_oneof![8 => any_text().prop_map(|text| Value::from(&*text)), 1 => bytes, 1 => counter, 1 => any_map()]
+    let counter = any::<i128>().prop_map(Value::OldPart);
+    prop_oneof![8 => any_text().prop_map(|text| Value::from(&*text)), 1 => bytes, 1 => counter, 1 => any_map(), 2 => any_new_form()]
+}
+
+fn any_kind() -> impl Strategy<Value = CollectionType> {
+    proptest::sample::select(&CollectionType::ALL[..])
+}
+
+fn any_new_form() -> impl Strategy<Value = Value> {
+    let part = (any::<(u64, i128, Option<(u64, i64)>)>(), option::of(any_dot())).prop_map(
+        |((run, total, base), continues)| {
+            Value::Part(Part { run, total, base: base.map(|(hlc, number)| (Hlc(hlc), number)), continues }.into())
+        },
+    );
+    let renewal =
+        option::of(any_kind()).prop_map(|kind| Value::Renewal(kind.map_or(DataType::Counter, DataType::Collection)));
+    let others = proptest::sample::select(vec![Value::Member, Value::Tombstone, Value::Clearing]);
+    prop_oneof![part, any_kind().prop_map(Value::Head), renewal, others]
+}
+
+fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
+    let reset = (any_dot(), any::<(u64, i128, u64)>()).prop_map(|(part, (run, total, at))| Reset {
+        part,
+        run,
+        total,
+        at: WallMs(at),
+    });
+    let meta = (any::<([u64; 3], bool)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
+    option::weighted(
+        0.1,
+        meta.prop_map(|(([since, written, over], is_apart), resets, name)| {
+            let (since, written, name, over) = (WallMs(since), WallMs(written), name.map(Into::into), Hlc(over));
+            Arc::new(Meta { since, written, resets, name, is_apart, over })
+        }),
+    )
+}
+
+fn any_name() -> impl Strategy<Value = Name> {
+    let name = prop_oneof![9 => vec(any::<u8>(), 0..4), 1 => Just(vec![7; 300])];
+    (any_kind(), name).prop_map(|(kind, name)| Name::new(kind, &name))
+}
+
+fn any_elements() -> impl Strategy<Value = Vec<ElementEntry>> {
+    let elements =
+        btree_map(any_name(), (option::of(any_value()), any_dots(), any_meta()), 1..3).prop_map(|elements| {
+            elements
+                .into_iter()
+                .map(|(name, (value, replaces, meta))| ElementEntry { name, value, replaces, meta })
+                .collect()
+        });
+    option::weighted(0.1, elements).prop_map(Option::unwrap_or_default)
+}
+
+fn any_address() -> impl Strategy<Value = Address> {
+    ("\\PC{1,20}", option::of(any_name())).prop_map(|(key, element)| Address { key: key.into(), element })
 }
 
 fn any_map() -> impl Strategy<Value = Value> {
@@ -55,7 +111,7 @@ fn any_map() -> impl Strategy<Value = Value> {
     vec((bytes(), option::of(bytes()), any::<u64>()), 0..4).prop_map(|fields| {
         let mut map = Map::default();
         fields.iter().for_each(|(name, value, stamp)| map.set(name, value.as_deref(), Hlc(*stamp)));
-        Value::Map(map.into())
+        Value::OldMap(map.into())
     })
 }
 
@@ -68,9 +124,11 @@ fn any_expiry() -> impl Strategy<Value = Expiry> {
     prop_oneof![4 => Just(Expiry::UNSET), 1 => set]
 }
 
-fn any_entries() -> impl Strategy<Value = BTreeMap<String, (Option<Value>, Vec<Dot>, Expiry)>> {
+type EntryFields = (Option<Value>, Vec<Dot>, Expiry, Option<Arc<Meta>>, Vec<ElementEntry>);
+
+fn any_entries() -> impl Strategy<Value = BTreeMap<String, EntryFields>> {
     let dots = btree_set(any_dot(), 0..4).prop_map(|dots| dots.into_iter().collect());
-    btree_map("\\PC{1,20}", (option::of(any_value()), dots, any_expiry()), 1..5)
+    btree_map("\\PC{1,20}", (option::of(any_value()), dots, any_expiry(), any_meta(), any_elements()), 1..5)
 }
 
 fn any_trace() -> impl Strategy<Value = TraceContext> {
@@ -85,25 +143,34 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
         let parents = parents.into_iter().map(|(life, counter)| origin(own.node.0, life).dot(counter));
         let parents = parents.filter(|parent| dot.counter == 1 && parent.origin != own).collect();
         let deps = deps.into_iter().filter(|dep| dep.origin != own).collect();
-        let entries = entries.into_iter().map(|(key, (value, mut replaces, expiry))| {
+        let entries = entries.into_iter().map(|(key, (value, mut replaces, expiry, meta, elements))| {
             replaces.retain(|replaced| *replaced != dot);
             let kept = if value.is_some() { replaces.len() / 2 } else { 0 };
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
-            Entry { key: key.into(), value, replaces, expiry, touches }
+            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements }
         });
         let op =
             Op { dot, parents, deps, hlc: Hlc(hlc), entries: entries.collect(), trace, idempotency_key, request: None };
-        let sums = op.entries.iter().filter_map(|entry| entry.value.as_ref()?.part()).collect();
+        let sums = op.entries.iter().filter(|entry| entry.is_add()).map(|_| hlc.into()).collect();
         let is_recorded = op.min_protocol() > crate::types::MinProtocol::V1 && op.idempotency_key.is_some();
         Op { request: is_recorded.then(|| Box::new(RequestRecord { hash: hlc.into(), sums })), ..op }
     })
 }
 
 pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
-    btree_map(any_dot(), (any::<u64>(), any::<u64>(), any_value(), any_expiry()), 1..5).prop_map(|siblings| {
-        let sibling = |(dot, (hlc, arrival, value, expiry))| Sibling { dot, hlc: Hlc(hlc), arrival, value, expiry };
-        Siblings::new(siblings.into_iter().map(sibling).collect())
-    })
+    btree_map(any_dot(), (any::<u64>(), any::<u64>(), any_value(), any_expiry(), any_meta()), 1..5).prop_map(
+        |siblings| {
+            let sibling = |(dot, (hlc, arrival, value, expiry, meta))| Sibling {
+                dot,
+                hlc: Hlc(hlc),
+                arrival,
+                value,
+                expiry,
+                meta,
+            };
+            Siblings::new(siblings.into_iter().map(sibling).collect())
+        },
+    )
 }
 
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
@@ -179,10 +246,10 @@ fn any_ancestry() -> impl Strategy<Value = Ancestry> {
 
 pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
     let head = (any_vector(), any_ancestry(), any::<u64>());
-    let keys = btree_map("\\PC{1,20}", any_siblings(), 0..5);
+    let keys = btree_map(any_address(), any_siblings(), 0..5);
     (any_push(), any::<u64>(), head, any::<(bool, bool)>(), keys).prop_map(|(push, transfer, head, is, keys)| {
         let (is_first, is_last) = is;
-        let mut keys: Vec<_> = keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect();
+        let mut keys: Vec<_> = keys.into_iter().collect();
         let (vector, ancestry, all) = head;
         let after = (!is_first && !keys.is_empty()).then(|| keys.remove(0).0);
         let head = after.is_none().then_some(StateHead { vector, ancestry, keys: all });
@@ -198,15 +265,15 @@ pub(super) fn any_backup_head() -> impl Strategy<Value = BackupHead> {
     })
 }
 
-pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Key, Siblings)>> {
-    let keys = btree_map("\\PC{1,20}", any_siblings(), 0..5);
-    keys.prop_map(|keys| keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect())
+pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Address, Siblings)>> {
+    let keys = btree_map(any_address(), any_siblings(), 0..5);
+    keys.prop_map(|keys| keys.into_iter().collect())
 }
 
 pub(super) fn any_state_answer() -> impl Strategy<Value = ChunkAnswer> {
     let outcome = prop_oneof![
         any::<u32>().prop_map(|with| ChunkOutcome::Busy { with: NodeId(with) }),
-        option::of(any_text()).prop_map(ChunkOutcome::UpTo),
+        option::of(any_address()).prop_map(ChunkOutcome::UpTo),
         Just(ChunkOutcome::All),
     ];
     (any_answer(), outcome).prop_map(|(answer, outcome)| ChunkAnswer { answer, outcome })

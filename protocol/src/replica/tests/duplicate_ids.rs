@@ -8,6 +8,7 @@ use super::super::*;
 use super::world::World;
 use crate::causality::{VersionVector, WallMs};
 use crate::types::Key;
+use crate::types::Siblings;
 
 /// Lets the whole world run for this time.
 fn pass(world: &mut World, ms: u64) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::causality::{Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use crate::replica::*;
-use crate::types::Entry;
+use crate::types::{ElementRecords, Entry, Name, NameRange, Siblings};
 
 /// A store without keys.
 struct Empty;
@@ -13,6 +13,14 @@ struct Empty;
 impl KeyStates for Empty {
     fn siblings(&self, _: &str) -> Result<Siblings, Unreadable> {
         Ok(Siblings::default())
+    }
+
+    fn element(&self, _: &str, _: &Name) -> Result<Siblings, Unreadable> {
+        Ok(Siblings::default())
+    }
+
+    fn elements(&self, _: &str, _: &NameRange) -> ElementRecords<'_> {
+        Box::new(std::iter::empty())
     }
 }
 

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use super::super::*;
 use super::world::World;
 use crate::causality::{CausalContext, Dot, MAX_SEEN_DOTS};
+use crate::types::Siblings;
 
 #[derive(Clone, Debug)]
 enum Step {

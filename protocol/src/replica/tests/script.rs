@@ -9,6 +9,7 @@ use super::super::*;
 use super::world::{Message, World};
 use crate::causality::{CausalContext, Dot};
 use crate::replica::KeyUpdate;
+use crate::types::Siblings;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test cases are files")]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::super::*;
 use crate::causality::WallMs;
-use crate::types::Key;
+use crate::types::{ElementRecords, Key, Name, NameRange, Siblings};
 
 /// A replica and the contents of its disk.
 pub(super) struct Node {
@@ -26,9 +26,18 @@ pub(super) struct Node {
 /// The contents of a disk: key states, log, and the rest.
 type Disk = (BTreeMap<Key, Siblings>, BTreeMap<u64, Arc<Op>>, Recovered);
 
+/// These tests write no collections.
 impl KeyStates for BTreeMap<Key, Siblings> {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.get(key).cloned().unwrap_or_default())
+    }
+
+    fn element(&self, _: &str, _: &Name) -> Result<Siblings, Unreadable> {
+        Ok(Siblings::default())
+    }
+
+    fn elements(&self, _: &str, _: &NameRange) -> ElementRecords<'_> {
+        Box::new(std::iter::empty())
     }
 }
 

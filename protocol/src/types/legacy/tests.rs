@@ -1,12 +1,12 @@
-//! Maps, alone and as siblings.
+//! Old maps, alone and as siblings.
 
 #![allow(clippy::unwrap_used)]
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
-use crate::types::{Expiry, MARK_TTL_MS, Map, Sibling, Siblings, Ttl, Value, remove_expired};
+use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
+use crate::types::{Expiry, MARK_TTL_MS, Map, ShownValue, Sibling, Siblings, Ttl, Value};
 
 const DAY: Ttl = Ttl::Millis(MARK_TTL_MS);
 const MUCH_LATER: WallMs = WallMs(100 * MARK_TTL_MS);
@@ -38,11 +38,21 @@ fn sibling(node: u32, value: Value, ttl: Ttl) -> Sibling {
 }
 
 fn map_sibling(node: u32, writes: &[(&str, Option<&str>, u64)], ttl: Ttl) -> Sibling {
-    sibling(node, Value::Map(map(writes).into()), ttl)
+    sibling(node, Value::OldMap(map(writes).into()), ttl)
 }
 
 fn shown(siblings: &Siblings, now: WallMs) -> Vec<Vec<u8>> {
-    siblings.show(now).iter().map(|sibling| sibling.value.bytes().into_owned()).collect()
+    let bytes = |sibling: &Sibling<ShownValue>| match &sibling.value {
+        ShownValue::Collection(hash) => {
+            hash.to_msgpack("key", &std::collections::BTreeMap::new(), 100).unwrap().unwrap()
+        }
+        other => other.bytes().into_owned(),
+    };
+    siblings.show(now).iter().map(bytes).collect()
+}
+
+fn removable(siblings: &Siblings, horizon: WallMs) -> Vec<Dot> {
+    super::removable(siblings).filter(|(_, at)| at.is_some_and(|at| at <= horizon)).map(|(it, _)| it.dot).collect()
 }
 
 proptest! {
@@ -51,7 +61,7 @@ proptest! {
         prop_assert_eq!(merged(&a, &b), merged(&b, &a));
         prop_assert_eq!(merged(&merged(&a, &b), &c), merged(&a, &merged(&b, &c)));
         prop_assert_eq!(merged(&merged(&a, &b), &b), merged(&a, &b));
-        prop_assert_eq!(a.len(), a.iter().count());
+        prop_assert_eq!(a.len(), a.stored().filter(|(_, field)| field.value.is_some()).count());
     }
 
     #[test]
@@ -66,7 +76,7 @@ proptest! {
         let [one, other] = [0, u64::MAX].map(|flip| {
             let arrived = |((map, ttl), node): (&(Map, u64), u32)| Sibling {
                 arrival: u64::from(node) ^ flip,
-                ..sibling(node, Value::Map(map.clone().into()), Ttl::Millis(*ttl))
+                ..sibling(node, Value::OldMap(map.clone().into()), Ttl::Millis(*ttl))
             };
             let siblings = Siblings::new(maps.iter().zip(0..).map(arrived).collect());
             (siblings.summary(), siblings.show(WallMs(now)).newest().map(|it| Sibling { arrival: 0, ..it.clone() }))
@@ -97,7 +107,7 @@ fn a_map_of_only_marks_is_absent_and_is_removed() {
     let siblings = Siblings::new(vec![sibling(0, "text".into(), Ttl::Unlimited), marks.clone()]);
     assert_eq!(shown(&siblings, WallMs(3)), [b"text"]);
     assert_eq!(siblings.summary().removal.unwrap().at, WallMs(2 * MARK_TTL_MS));
-    assert_eq!(remove_expired("key".into(), &siblings, MUCH_LATER).unwrap().replaces, [marks.dot]);
+    assert_eq!(removable(&siblings, MUCH_LATER), [marks.dot]);
 }
 
 #[test]
@@ -108,13 +118,13 @@ fn marks_last_as_long_as_sibling_maps() {
     };
     let unlimited = beside(Ttl::Unlimited);
     assert_eq!(shown(&unlimited, MUCH_LATER), [b"\x81\xa1b\xa12"]);
-    assert_eq!((unlimited.summary().removal, unlimited.newest_expiry(WallMs(3)).end()), (None, None));
-    assert_eq!(remove_expired("key".into(), &unlimited, MUCH_LATER), None);
+    assert_eq!((unlimited.summary().removal, unlimited.show(WallMs(3)).newest().unwrap().expiry.end()), (None, None));
+    assert_eq!(removable(&unlimited, MUCH_LATER), []);
 
     let limited = beside(Ttl::Millis(3 * MARK_TTL_MS));
     let due = limited.summary().removal.unwrap().at;
-    assert_eq!(remove_expired("key".into(), &limited, WallMs(due.0 - 1)), None);
-    assert_eq!(remove_expired("key".into(), &limited, due).unwrap().replaces.len(), 2);
+    assert_eq!(removable(&limited, WallMs(due.0 - 1)), []);
+    assert_eq!(removable(&limited, due).len(), 2);
 }
 
 #[test]
@@ -122,8 +132,8 @@ fn all_maps_of_a_key_are_one_value() {
     let siblings = Siblings::new(vec![
         map_sibling(0, &[("a", Some("1"), 1)], DAY),
         sibling(1, "text".into(), DAY),
-        sibling(2, Value::Part(3), DAY),
-        sibling(3, Value::Part(4), DAY),
+        sibling(2, Value::OldPart(3), DAY),
+        sibling(3, Value::OldPart(4), DAY),
         map_sibling(4, &[("b", Some("2"), 1)], DAY),
     ]);
     assert_eq!((siblings.value_count(), siblings.summary().values), (3, 3));

@@ -4,7 +4,7 @@ use super::*;
 use crate::causality::{Hlc, Origin};
 use crate::storage::PeerState;
 use crate::storage::disk::directory::RESTORING;
-use crate::types::{Key, Sibling};
+use crate::types::{Address, Sibling};
 
 fn state() -> PeerState {
     let (life, before) = (origin(0, 7), origin(0, 3));
@@ -13,7 +13,7 @@ fn state() -> PeerState {
     PeerState { vector: [life.dot(2), origin(1, 5).dot(4)].into_iter().collect(), ancestry }
 }
 
-fn key(name: &str, written: &[(Origin, u64)]) -> (Key, Siblings) {
+fn key(name: &str, written: &[(Origin, u64)]) -> (Address, Siblings) {
     let sibling = |(arrival, (origin, counter)): (usize, &(Origin, u64))| {
         let dot = origin.dot(*counter);
         Sibling::new(dot, Hlc(*counter), 100 + arrival as u64, format!("{name} of {dot}").into())
@@ -21,7 +21,7 @@ fn key(name: &str, written: &[(Origin, u64)]) -> (Key, Siblings) {
     (name.into(), Siblings::new(written.iter().enumerate().map(sibling).collect()))
 }
 
-fn keys() -> Vec<(Key, Siblings)> {
+fn keys() -> Vec<(Address, Siblings)> {
     let (own, other) = (origin(0, 7), origin(1, 5));
     vec![key("a", &[(own, 1)]), key("conflict", &[(other, 4), (own, 2)]), key("ü", &[(other, 3)])]
 }

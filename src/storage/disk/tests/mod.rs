@@ -4,6 +4,7 @@
 mod crash;
 mod damage;
 mod directory_builder;
+mod elements;
 mod format_3;
 mod format_4;
 mod full_compaction;
@@ -270,6 +271,7 @@ fn store_holds_more_data_than_memory() {
     let small = DiskOptions {
         cache_bytes: 1 << 20,
         hot_bytes: 1 << 20,
+        collection_bytes: 1 << 20,
         write_buffer_bytes: 1 << 20,
         tail_bytes: 1 << 20,
         segment_bytes: 8 << 20,

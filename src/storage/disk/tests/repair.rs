@@ -3,14 +3,20 @@
 use super::*;
 use crate::causality::{Hlc, Incarnation, NodeId, Origin};
 use crate::storage::PeerState;
-use crate::types::{Key, Sibling};
+use crate::types::{Address, Sibling};
 
 const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 const PEER: Origin = Origin { node: NodeId(1), incarnation: Incarnation(3) };
 
 /// Written data does not stay in memory, and each commit has its own log file.
-const IN_CHUNKS: DiskOptions =
-    DiskOptions { cache_bytes: 0, hot_bytes: 0, write_buffer_bytes: 1, tail_bytes: 0, segment_bytes: 1 };
+const IN_CHUNKS: DiskOptions = DiskOptions {
+    cache_bytes: 0,
+    hot_bytes: 0,
+    collection_bytes: 0,
+    write_buffer_bytes: 1,
+    tail_bytes: 0,
+    segment_bytes: 1,
+};
 
 fn open_in_chunks(directory: &OnDisk, options: DiskOptions) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), options).unwrap()
@@ -41,10 +47,10 @@ pub(super) fn flip_in_files(directory: &Path, text: &str) {
 }
 
 /// A peer's state with this node's first ops, the keys that they wrote, and one key of the peer.
-fn peer(keys_had: &[&str]) -> (PeerState, Vec<(Key, Siblings)>) {
+fn peer(keys_had: &[&str]) -> (PeerState, Vec<(Address, Siblings)>) {
     let of = |key: &str, dot| Siblings::new(vec![Sibling::new(dot, Hlc(1), 1, key.into())]);
-    let had = keys_had.iter().zip(1..).map(|(key, counter)| (Key::from(*key), of(key, OWN.dot(counter))));
-    let mut had: Vec<_> = had.chain([(Key::from("theirs"), of("theirs", PEER.dot(1)))]).collect();
+    let had = keys_had.iter().zip(1..).map(|(key, counter)| (Address::from(*key), of(key, OWN.dot(counter))));
+    let mut had: Vec<_> = had.chain([(Address::from("theirs"), of("theirs", PEER.dot(1)))]).collect();
     had.sort_by(|(left, _), (right, _)| left.cmp(right));
     let vector = [OWN.dot(keys_had.len() as u64), PEER.dot(1)].into_iter().collect();
     (PeerState { vector, ancestry: Ancestry::new() }, had)

@@ -30,7 +30,7 @@ impl Images {
         let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
         images.take("begun");
         let keys = ["k", "yours"].map(|key| (key.into(), theirs(key)));
-        builder.put(keys[..1].to_vec(), Some("k")).unwrap();
+        builder.put(keys[..1].to_vec(), Some(&"k".into())).unwrap();
         builder.put(keys[1..].to_vec(), None).unwrap();
         builder.replay_log().unwrap();
         images.take("built");

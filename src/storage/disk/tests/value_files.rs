@@ -121,7 +121,7 @@ fn value_pointers_allow_downgrade_and_are_not_extended() {
     let mut new = LargeStore::with_keys(1).copied();
     assert_eq!((stored_format(&new.directory), new.store.versions().held), (7, MinProtocol::V1));
     let mut append = new.log.append(&new.store, origin(5, 5).dot(1), &[("counter", Some("1"))]);
-    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Part(1));
+    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::OldPart(1));
     new.store.commit(&[append].into(), &new.log.checkpoint).unwrap();
     assert_eq!(new.copied().store.versions().held, MinProtocol::V3);
 }
@@ -139,7 +139,13 @@ fn commit_at_random(subject: &mut LargeStore, model: &mut BTreeMap<String, Sibli
         let replaces = |held: crate::causality::Dot| replaced >> (held.counter % 64) & 1 == 1;
         let append = subject.log.append_with(&subject.store, dot, vec![], &entries, replaces);
         for entry in &append.op.entries {
-            model.entry(entry.key.to_string()).or_default().apply(dot, append.op.hlc, append.position, entry);
+            model.entry(entry.key.to_string()).or_default().apply_entry(
+                dot,
+                append.op.hlc,
+                append.position,
+                entry,
+                &mut [],
+            );
         }
         batch.push(append);
     }

@@ -1,6 +1,7 @@
 //! Write buffers and tables together behave like one sorted map with snapshots.
 
 use super::engine::CommitChanges;
+use super::record::Section;
 use super::*;
 
 fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
@@ -9,8 +10,15 @@ fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
 
 /// Keys that are prefixes of each other, differ only in zeros at their end, or only after many bytes.
 fn some_key(random: &mut fastrand::Rng) -> Vec<u8> {
-    let mut key =
-        random.choice([&b"k"[..], b"a prefix of more than 16 bytes", RecordKey::Conflict("").tag()]).unwrap().to_vec();
+    let mut key = random
+        .choice([
+            &b"k"[..],
+            b"a prefix of more than 16 bytes",
+            RecordKey::Element("", b"").tag(),
+            RecordKey::Conflict("").tag(),
+        ])
+        .unwrap()
+        .to_vec();
     key.extend((0..random.usize(..6)).map(|_| random.u8(..3)));
     key
 }
@@ -32,13 +40,17 @@ fn read_versions_survive_flushes_and_compactions() {
             0 => engine.seal_without_checkpoint(),
             1..10 => *chosen = (engine.now(), model.clone()),
             10..60 => {
-                let end = if record::is_of_client(&key) {
-                    RecordKey::Conflict("").tag()
-                } else {
-                    RecordKey::Checkpoint.tag()
+                let end = match Section::of(&key) {
+                    Section::Keys => RecordKey::Element("", b"").tag(),
+                    Section::Elements => RecordKey::Conflict("").tag(),
+                    Section::Others => RecordKey::Checkpoint.tag(),
                 };
-                let found = engine.range(&chosen.0, &*key..end).map(Result::unwrap);
-                let found: Vec<_> = found.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+                let is_reverse = random.bool();
+                let found = engine.directed_range(&chosen.0, &*key..end, is_reverse).map(Result::unwrap);
+                let mut found: Vec<_> = found.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+                if is_reverse {
+                    found.reverse();
+                }
                 let expected =
                     chosen.1.range(key..end.to_vec()).filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
                 assert_eq!(found, expected.collect::<Vec<_>>(), "step {step}");

@@ -124,9 +124,9 @@ fn a_chunk(push: &Push, after: Option<&str>, keys: &[&str], is_last: bool) -> Ve
     let head = StateHead { vector: push.sender.vector.clone(), ancestry: Ancestry::new(), keys: 1 };
     let sibling = Sibling::new(ORIGIN.dot(1), Hlc::at(WallMs(1)), 1, "value".into());
     let siblings = siblings::encode(&Siblings::new(vec![sibling]));
-    let keys: Vec<_> = keys.iter().map(|key| ((*key).to_owned(), siblings.clone())).collect();
+    let keys: Vec<_> = keys.iter().map(|key| ((*key).into(), siblings.clone())).collect();
     let head = after.is_none().then_some(&head);
-    state_transfer::encode_chunk(push, 7, after, head, &keys, is_last)
+    state_transfer::encode_chunk(push, 7, after.map(Into::into).as_ref(), head, &keys, is_last)
 }
 
 #[tokio::test]

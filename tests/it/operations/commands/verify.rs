@@ -68,7 +68,13 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     let entries = values.iter().map(|(key, value)| Entry::new((**key).into(), Some((**value).into()), Vec::new()));
     let states = values.iter().map(|(key, value)| {
         let sibling = Sibling::new(dot, hlc, 1, (**value).into());
-        KeyUpdate { key: (**key).into(), before: Default::default(), siblings: Siblings::new(vec![sibling]), sum: None }
+        KeyUpdate {
+            key: (**key).into(),
+            before: Default::default(),
+            siblings: Siblings::new(vec![sibling]),
+            elements: Vec::new(),
+            sum: None,
+        }
     });
     let op = Op {
         dot,

@@ -1,0 +1,65 @@
+//! The examples of what protocol 4 adds.
+
+use super::examples::{chunk, dot, plain_op};
+use crate::causality::{Hlc, WallMs};
+use crate::format::state_transfer::TransferChunk;
+use crate::replica::Op;
+use crate::types::CollectionType::{Hash, Set};
+use crate::types::{
+    Address, DataType, ElementEntry, Entry, Expiry, Meta, Name, Part, RecordClass, RecordGroup, Reset, Sibling,
+    Siblings, Ttl, Value,
+};
+
+fn times() -> Meta {
+    Meta { since: WallMs(1_000), written: WallMs(2_000), ..Meta::default() }
+}
+
+fn full_meta() -> Meta {
+    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: -5, at: WallMs(1_500) }];
+    Meta { resets, name: Some(b"long"[..].into()), is_apart: true, over: Hlc(98), ..times() }
+}
+
+/// Every new kind of value.
+pub(super) fn op_with_elements() -> Op {
+    let part = Part { run: 6, total: -2, base: Some((Hlc(97), 10)), continues: Some(dot(1, 2, 1)) };
+    let element = |name, value, meta: Option<Meta>| ElementEntry {
+        name,
+        value,
+        replaces: vec![dot(1, 2, 3)],
+        meta: meta.map(Into::into),
+    };
+    let elements = vec![
+        element(Name::new(Hash, b"f"), Some("v".into()), Some(times())),
+        element(Name::new(Hash, b"gone"), None, None),
+        element(Name::new(Set, &[b'm'; 257]), Some(Value::Member), Some(full_meta())),
+        element(Name::from_bytes(b"\x05clearing").unwrap(), Some(Value::Clearing), Some(times())),
+    ];
+    let entry = |key: &str, value| Entry { meta: Some(times().into()), ..Entry::new(key.into(), Some(value), vec![]) };
+    let expiry = Expiry::new(Hlc(99), WallMs(2_000), Ttl::Millis(500));
+    let entries = vec![
+        Entry { elements, ..entry("h", Value::Head(Hash)) },
+        entry("c", Value::Part(part.into())),
+        Entry { expiry, touches: vec![dot(4, 5, 6)], ..entry("r", Value::Renewal(DataType::Counter)) },
+        Entry { expiry, ..entry("s", Value::Renewal(DataType::Collection(Set))) },
+        entry("t", Value::Tombstone),
+    ];
+    Op { dot: dot(4, 5, 7), deps: vec![], hlc: Hlc(99), entries, ..plain_op() }
+}
+
+fn record(value: Value) -> Siblings {
+    Sibling { meta: Some(times().into()), ..Sibling::new(dot(1, 2, 3), Hlc(99), 1, value) }.into()
+}
+
+pub(super) fn head_with_tally() -> Siblings {
+    let classes =
+        [RecordClass::Live(WallMs(1_000)), RecordClass::Dead(WallMs(9_000)), RecordClass::Clearing(WallMs(500))];
+    let mut head = record(Value::Head(Set));
+    head.tally = classes.map(|class| RecordGroup { kind: Set, class, count: 2 }).to_vec().into();
+    head
+}
+
+pub(super) fn chunk_with_elements() -> TransferChunk {
+    let member = |name: &[u8]| Address { key: "s".into(), element: Some(Name::new(Set, name)) };
+    let keys = vec![(member(b"b"), record(Value::Member)), ("t".into(), head_with_tally())];
+    TransferChunk { after: Some(member(b"a")), head: None, keys, ..chunk() }
+}
