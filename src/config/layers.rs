@@ -110,7 +110,7 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "cache_bytes",
         Some("201326592"),
-        "Memory for caches: 2/9 for frequently read keys, 3/9 for the versions of keys, 4/9 for blocks of the storage engine",
+        "Memory for caches: 2/9 for frequently read keys, 1/9 for small collections, 3/9 each for versions of keys and for blocks on disk",
     ),
     // Tuning: few deployments need the rest.
     setting("max_entries", Some("10000"), "Maximum number of entries in a write"),

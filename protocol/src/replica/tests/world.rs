@@ -263,9 +263,10 @@ impl World {
         let Checkpoint { vector, position, hlc, .. } = &recovered.checkpoint;
         let peer = PeerState { vector: state.vector, ancestry: Arc::unwrap_or_clone(state.ancestry) };
         let mut incoming = IncomingState::new(vector, *position, recovered.ancestry.clone(), peer);
-        let held = std::mem::take(keys).into_iter().map(Ok::<_, Infallible>);
-        let Ok(()) = incoming.merge(held, state.keys.into_iter().collect(), None, |key, siblings| {
-            keys.insert(key, siblings);
+        let held = std::mem::take(keys).into_iter().map(|(key, it)| Ok::<_, Infallible>((key.into(), it)));
+        let theirs = state.keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect();
+        let Ok(()) = incoming.merge(held, theirs, None, |address, siblings| {
+            keys.insert(address.key, siblings);
             Ok(())
         });
         let installed =

@@ -136,7 +136,10 @@ impl World {
         assert_eq!((&checkpoint.vector, checkpoint.totals, ancestry), (&vector, totals, &delivered.ancestry));
         assert!(checkpoint.hlc <= hlc.max(peer.checkpoint.hlc) && checkpoint.hlc >= self.own.checkpoint.hlc);
         assert!(checkpoint.position > self.own.checkpoint.position + LEAP / 2);
-        assert_eq!(content(self.store().snapshot().unwrap().keys("", None, 99).unwrap()), content(delivered.keys()));
+        assert_eq!(
+            content(self.store().snapshot().unwrap().keys("", None, 99).unwrap()),
+            content(delivered.keys().into_iter().map(|(it, siblings)| (it.key, siblings)))
+        );
         assert!(ancestry.includes(&installed.floor, &floor), "{} lacks some of {floor}", installed.floor);
         let (hlc, log) = (self.own.checkpoint.hlc, std::mem::take(&mut self.own.log));
         self.own.install(&installed, self.store.as_ref().unwrap());
@@ -175,7 +178,7 @@ impl World {
         let (store, own) = (self.store(), &self.own);
         let snapshot = store.snapshot().unwrap();
         assert_eq!(*snapshot.vector(), own.checkpoint.vector);
-        let held: Vec<_> = own.keys().into_iter().map(|(key, siblings)| (key.to_string(), siblings)).collect();
+        let held: Vec<_> = own.keys().into_iter().map(|(key, siblings)| (key.key.to_string(), siblings)).collect();
         assert_eq!(snapshot.keys("", None, 99).unwrap(), held);
         for key in KEYS {
             let siblings = own.states.get(key).cloned().unwrap_or_default();

@@ -58,7 +58,7 @@ fn check(path: &Path) {
         found
             .iter()
             .map(|(key, found)| (&**key, values(found)))
-            .eq(keys().iter().map(|(key, put)| (&**key, values(put))))
+            .eq(keys().iter().map(|(key, put)| (&*key.key, values(put))))
     );
     assert_eq!(snapshot.conflicts("", None, 9).unwrap().len(), 1);
     drop(snapshot);
