@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{NodeHandle, SubmitError};
 use crate::causality::WallMs;
 use crate::replica::{MonoMs, Replaces, Write, WriteError};
-use crate::storage::Snapshot;
+use crate::storage::{Snapshot, Storage};
 use crate::types::{Change, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +26,8 @@ const MAX_READ_BYTES: usize = 16 << 20;
 /// Keys that are due, as one snapshot shows them. Their garbage may take several ops.
 struct GarbageSearch {
     snapshot: Arc<dyn Snapshot>,
+    /// Reads the keys themselves, because it leaves out large values.
+    storage: Arc<dyn Storage>,
     horizon: Horizon,
     keys: VecDeque<Key>,
     /// The elements of the first key that are not searched yet.
@@ -38,7 +40,7 @@ impl GarbageSearch {
         let (mut changes, records) = (Vec::new(), self.snapshot.records());
         let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
-            let garbage = records.siblings(&key)?.garbage(self.horizon);
+            let garbage = self.storage.siblings(&key)?.garbage(self.horizon);
             let mut names: Vec<Name> = Vec::new();
             for record in garbage.concerns_elements().then(|| records.elements(&key, &self.rest)).into_iter().flatten()
             {
@@ -110,6 +112,6 @@ impl NodeHandle {
         for through in view.due_removals(self.members().own) {
             keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
         }
-        Ok(Some(GarbageSearch { snapshot, horizon, keys, rest: NameRange::ALL }))
+        Ok(Some(GarbageSearch { snapshot, storage: self.shared.storage.clone(), horizon, keys, rest: NameRange::ALL }))
     }
 }
