@@ -14,6 +14,9 @@ use crate::report::Report;
 use crate::systems::Shape;
 use crate::systems::causeway::{self, Launch, Node};
 
+/// The name of the other build in the tables.
+pub const BASELINE: &str = "baseline";
+
 #[derive(Clone, Debug, Serialize)]
 pub struct Options {
     /// Whether to use tiny sizes, which only check that everything works.
@@ -30,6 +33,8 @@ pub struct Options {
     /// The largest number of keys in `keys`.
     pub keys: u64,
     pub binary: PathBuf,
+    /// Another build to compare with.
+    pub baseline: Option<PathBuf>,
 }
 
 pub struct Bench {
@@ -37,8 +42,8 @@ pub struct Bench {
     pub report: Report,
     work: TempDir,
     directories: usize,
-    /// Data directories of a node that already has keys of this shape. They are made once and copied for each use.
-    filled: BTreeMap<Shape, PathBuf>,
+    /// Data directories that a binary has filled with keys of a shape. They are made once and copied for each use.
+    filled: BTreeMap<(PathBuf, Shape), PathBuf>,
 }
 
 impl Bench {
@@ -47,7 +52,9 @@ impl Bench {
         const TMPFS: i64 = 0x0102_1994;
         let kind = rustix::fs::statfs(directory)?.f_type;
         ensure!(kind != TMPFS, "{} is not on a disk: syncs would cost nothing", directory.display());
-        ensure!(options.binary.exists(), "there is no {}: cargo build --release", options.binary.display());
+        for binary in options.baseline.iter().chain([&options.binary]) {
+            ensure!(binary.exists(), "there is no {}: cargo build --release", binary.display());
+        }
         let work = tempfile::Builder::new().prefix("bench-").tempdir_in(directory)?;
         Ok(Self { options, report: Report::default(), work, directories: 0, filled: BTreeMap::new() })
     }
@@ -86,10 +93,19 @@ impl Bench {
 
     /// Like `filled_node`, with settings.
     pub fn filled_node_with(&mut self, shape: Shape, settings: &[(&str, &str)]) -> Result<Node> {
-        let filled = self.filled_directory(shape)?;
+        self.start_filled(&self.options.binary.clone(), shape, settings)
+    }
+
+    /// Like `filled_node`, with the baseline if there is one.
+    pub fn filled_baseline(&mut self, shape: Shape) -> Result<Option<Node>> {
+        self.options.baseline.clone().map(|binary| self.start_filled(&binary, shape, &[])).transpose()
+    }
+
+    fn start_filled(&mut self, binary: &Path, shape: Shape, settings: &[(&str, &str)]) -> Result<Node> {
+        let filled = self.filled_directory(binary, shape)?;
         let directory = self.directory()?;
         copy(&filled, &directory)?;
-        Launch::alone(&directory)?.with_all(settings).start(&self.options.binary)
+        Launch::alone(&directory)?.with_all(settings).start(binary)
     }
 
     /// Removes the data of the last scenario, except the directories that later ones may copy.
@@ -103,15 +119,16 @@ impl Bench {
         Ok(())
     }
 
-    fn filled_directory(&mut self, shape: Shape) -> Result<PathBuf> {
-        if let Some(directory) = self.filled.get(&shape) {
+    fn filled_directory(&mut self, binary: &Path, shape: Shape) -> Result<PathBuf> {
+        let id = (binary.to_owned(), shape);
+        if let Some(directory) = self.filled.get(&id) {
             return Ok(directory.clone());
         }
         let directory = self.directory()?;
-        let node = Launch::alone(&directory)?.start(&self.options.binary)?;
+        let node = Launch::alone(&directory)?.start(binary)?;
         fill(&node, shape)?;
         node.process.stop()?;
-        self.filled.insert(shape, directory.clone());
+        self.filled.insert(id, directory.clone());
         Ok(directory)
     }
 }

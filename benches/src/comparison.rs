@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 
-use crate::bench::Bench;
+use crate::bench::{BASELINE, Bench};
 use crate::load::{Amount, Outcome, Pace, Workload, run};
 use crate::process::{own_cpu_seconds, until_idle};
 use crate::report::Row;
+use crate::systems::causeway::Node;
 use crate::usage::Usage;
 
 pub struct Contender {
@@ -18,6 +19,12 @@ pub struct Contender {
 impl Contender {
     pub fn new(name: &str, processes: Vec<u32>, workload: Workload) -> Self {
         Self { name: name.to_owned(), processes, workload }
+    }
+
+    /// A node and the baseline, if there is one, with the load for their HTTP ports.
+    pub fn builds(node: &Node, baseline: Option<&Node>, load: impl Fn(&[u16]) -> Workload) -> Vec<Self> {
+        let contender = |name, node: &Node| Self::new(name, vec![node.process.id()], load(&[node.port]));
+        [contender("causeway", node)].into_iter().chain(baseline.map(|node| contender(BASELINE, node))).collect()
     }
 }
 

@@ -47,6 +47,9 @@ struct Arguments {
     /// The server to measure [default: causeway, beside this binary].
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Another build of the server, which `reads`, `writes`, `many`, `mixed`, `values` and `redis` measure in turn with it.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
     /// The directory for the data; must be on a disk [default: where this binary is].
     #[arg(long)]
     directory: Option<PathBuf>,
@@ -139,6 +142,7 @@ fn measure(arguments: Arguments) -> Result<()> {
         nodes: if arguments.smoke { vec![3, 5] } else { arguments.nodes },
         keys: if arguments.smoke { 1_000 } else { arguments.keys },
         binary: arguments.binary.map_or_else(server, Ok)?,
+        baseline: arguments.baseline,
     };
     let chosen = arguments.scenarios.iter().map(|name| {
         let found = SCENARIOS.iter().find(|scenario| scenario.name == name);

@@ -178,6 +178,8 @@ pub struct Memory {
     pub resident: u64,
     /// Resident memory that the process allocated.
     pub anonymous: u64,
+    /// The most resident memory since the process started.
+    pub peak: u64,
 }
 
 pub fn memory(process: u32) -> Result<Memory> {
@@ -186,7 +188,7 @@ pub fn memory(process: u32) -> Result<Memory> {
         let line = status.lines().find_map(|line| line.strip_prefix(name)).context("/proc/PID/status lacks a field")?;
         Ok(line.trim_start_matches(':').trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
     };
-    Ok(Memory { resident: field("VmRSS")?, anonymous: field("RssAnon")? })
+    Ok(Memory { resident: field("VmRSS")?, anonymous: field("RssAnon")?, peak: field("VmHWM")? })
 }
 
 /// The disk space of all files below a directory. Files that disappear meanwhile don't count.

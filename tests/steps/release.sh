@@ -141,8 +141,9 @@ step_benches() {
     xz --decompress --stdout "${etcd[0]}" | install /dev/stdin "$target/tools/etcd"
   fi
   command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
+  command -v kvrocks >/dev/null || leave_out "the benchmarks of Kvrocks, which is not installed"
   cargo build --locked --all-targets
-  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --json "$scratch/measured.json"
+  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
   cargo test --locked --bench core
 }
 

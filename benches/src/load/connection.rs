@@ -134,7 +134,7 @@ fn resp_head(bytes: &[u8]) -> io::Result<Option<Answer>> {
     let line = bytes[..end].trim_ascii_end();
     let answer = |status, body, tail| Ok(Some(Answer { status, body, head: end + 1, tail }));
     match line {
-        [b'+', ..] => answer(200, 0, 0),
+        [b'+' | b':', ..] => answer(200, 0, 0),
         b"$-1" => answer(404, 0, 0),
         [b'$', length @ ..] => answer(200, number(length).ok_or(ErrorKind::InvalidData)?, 2),
         _ => Err(io::Error::other(String::from_utf8_lossy(line).into_owned())),
@@ -161,6 +161,7 @@ mod tests {
         assert_eq!(http_head(&chunked[..chunked.len() - 1]).unwrap(), None);
         assert_eq!(http_head(chunked).unwrap(), Some(Answer { status: 200, body: 13, head: 47, tail: 0 }));
         assert_eq!(resp_head(b"+OK\r\n").unwrap(), Some(Answer { status: 200, body: 0, head: 5, tail: 0 }));
+        assert_eq!(resp_head(b":12\r\n").unwrap(), Some(Answer { status: 200, body: 0, head: 5, tail: 0 }));
         assert_eq!(resp_head(b"$-1\r\n").unwrap(), Some(Answer { status: 404, body: 0, head: 5, tail: 0 }));
         assert_eq!(resp_head(b"$3\r\nab").unwrap(), Some(Answer { status: 200, body: 3, head: 4, tail: 2 }));
         assert_eq!(resp_head(b"$3").unwrap(), None);

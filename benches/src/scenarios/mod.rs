@@ -3,6 +3,7 @@
 mod attacks;
 mod authentication;
 mod catch_up;
+mod collections;
 mod expiry;
 mod fan_out;
 mod keys;
@@ -34,7 +35,12 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "writes", about: "1 to 256 clients write one key a request", run: writes::single },
     Scenario { name: "many", about: "100 keys a request, new ones and existing ones", run: writes::many },
     Scenario { name: "mixed", about: "64 clients read 95 times and write 5 times in 100", run: writes::mixed },
-    Scenario { name: "redis", about: "redis-benchmark: SET and GET, with and without pipelines", run: resp::run_all },
+    Scenario { name: "redis", about: "redis-benchmark: strings, counters, hashes and sets", run: resp::run_all },
+    Scenario {
+        name: "collections",
+        about: "a hash and a set of a million elements: writes, DEL, expiry",
+        run: collections::run_all,
+    },
     Scenario { name: "nodes", about: "writes on one or all of three nodes, until all have them", run: nodes::run_all },
     Scenario { name: "latency", about: "from acknowledgement to visible on another node", run: latency::run_all },
     Scenario { name: "catch-up", about: "a node that was away gets what it missed", run: catch_up::run_all },

@@ -18,6 +18,7 @@ const MISSING: &str = "/read?key=missing#########";
 pub(super) fn run(bench: &mut Bench) -> Result<()> {
     let shape = Shape::of(bench.keys());
     let node = bench.filled_node(shape)?;
+    let baseline = bench.filled_baseline(shape)?;
     let directory = bench.directory()?;
     let bare_like = |path: &str| {
         let answer = canned(client::get(node.port, path)?)?;
@@ -30,10 +31,9 @@ pub(super) fn run(bench: &mut Bench) -> Result<()> {
         ("popular keys (zipf 0.99)", Keys::zipf(shape.keys, 0.99)),
     ];
     for (case, keys) in hits {
-        let contenders = [
-            Contender::new("causeway", vec![node.process.id()], reads(&[node.port], shape, keys.clone())),
-            Contender::new("bare", bare.ids(), reads(&bare.ports, shape, keys)),
-        ];
+        let load = |ports: &[u16]| reads(ports, shape, keys.clone());
+        let mut contenders = Contender::builds(&node, baseline.as_ref(), load);
+        contenders.push(Contender::new("bare", bare.ids(), load(&bare.ports)));
         side_by_side(bench, case, CLIENTS, &contenders)?;
     }
     let cache = (shape.keys / 10 * CACHED_BYTES).max(1 << 20).to_string();
@@ -45,14 +45,12 @@ pub(super) fn run(bench: &mut Bench) -> Result<()> {
     ];
     side_by_side(bench, "popular keys, memory for a tenth of them", CLIENTS, &contenders)?;
     let bare = bare_like(MISSING)?;
-    let miss = |ports| {
+    let miss = |ports: &[u16]| {
         let right = Right { status: 404, body: Some("key not found".len()) };
         workload(ports, vec![read(MISSING, Keys::Uniform(shape.keys), right)])
     };
-    let contenders = [
-        Contender::new("causeway", vec![node.process.id()], miss(&[node.port])),
-        Contender::new("bare", bare.ids(), miss(&bare.ports)),
-    ];
+    let mut contenders = Contender::builds(&node, baseline.as_ref(), miss);
+    contenders.push(Contender::new("bare", bare.ids(), miss(&bare.ports)));
     side_by_side(bench, "no such key", CLIENTS, &contenders)?;
     Ok(())
 }

@@ -1,84 +1,180 @@
-//! The Redis protocol, compared with Redis and Valkey. The load generator is `redis-benchmark`.
+//! The Redis protocol, compared with Redis, Valkey and Kvrocks. The load generator is `redis-benchmark`.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::bench::Bench;
+use crate::bench::{BASELINE, Bench};
 use crate::comparison::settle;
-use crate::process::{free_ports, own_cpu_seconds};
+use crate::load::KEY;
+use crate::process::own_cpu_seconds;
 use crate::report::Row;
 use crate::systems::causeway::Launch;
 use crate::systems::{Shape, System, installed, redis};
 use crate::usage::Usage;
 
 const GENERATOR: &str = "redis-benchmark";
-/// The generator takes a number of requests and no time. A measurement has about so many a second without a pipeline.
-const REQUESTS_PER_SECOND: f64 = 50_000.0;
+/// The generator replaces this with a random number of twelve digits.
+const RANDOM: &str = "__rand_int__";
+/// The generator takes a number of requests and no time. A trial with this many in each place of a pipeline gives the
+/// number for a system's first round, and each round gives it for the next.
+const TRIAL_REQUESTS: u64 = 2_000;
 
 #[derive(Clone, Copy)]
-struct RespLoad {
-    command: &'static str,
-    keys: u64,
-    clients: u64,
+struct Clients {
+    connections: u64,
     pipeline: u64,
-    requests: u64,
+}
+
+const CLIENTS: Clients = Clients { connections: 64, pipeline: 1 };
+
+/// A command to measure, and the data that it needs.
+#[derive(Clone)]
+struct RespLoad {
+    name: String,
+    command: String,
+    /// Each [`RANDOM`] in the command is below this.
+    range: u64,
+    /// A command that writes the data, and the number of keys or elements to write with it.
+    fill: (String, u64),
 }
 
 pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     if installed(GENERATOR).is_none() {
         return Ok(());
     }
-    let (directory, port) = (bench.directory()?, free_ports(1)?[0]);
-    let launch = Launch::alone(&directory)?.with("CAUSEWAY_REDIS_LISTEN", &format!("127.0.0.1:{port}"));
-    let node = launch.start(&bench.options.binary)?;
-    let mut systems = vec![System { name: "causeway", processes: vec![node.process], ports: vec![port] }];
-    systems.extend(redis::start_all(&directory, Shape::of(100))?);
-    for keys in [1, bench.size(100_000, 100)] {
-        for command in ["SET", "GET"] {
-            // Reaches all but 0.1 % of the keys.
-            let warm_up = RespLoad { command, keys, clients: 64, pipeline: 16, requests: 7 * keys };
-            systems.iter().try_for_each(|system| measure(system, warm_up, &mut Row::default()))?;
-            for (clients, pipeline, speed_up) in [(64, 1, 1.0), (256, 1, 1.0), (64, 16, 8.0)] {
-                let requests = (REQUESTS_PER_SECOND * speed_up * bench.options.seconds) as u64;
-                compare(bench, &systems, RespLoad { command, keys, clients, pipeline, requests })?;
-            }
+    let mut systems = vec![start_node("causeway", &bench.directory()?, &bench.options.binary)?];
+    if let Some(binary) = bench.options.baseline.clone() {
+        systems.push(start_node(BASELINE, &bench.directory()?, &binary)?);
+    }
+    systems.extend(redis::start_all(&bench.directory()?, Shape::of(100))?);
+    systems.extend(redis::start_kvrocks(&bench.directory()?)?);
+
+    let (many, few) = (bench.size(100_000, 100), bench.size(10_000, 100));
+    for load in [strings(1), strings(many)].concat() {
+        for clients in [CLIENTS, Clients { connections: 256, ..CLIENTS }, Clients { pipeline: 16, ..CLIENTS }] {
+            compare(bench, &systems, &load, clients)?;
         }
+    }
+    for load in small_keys(few).iter().chain(&large_keys(many)) {
+        compare(bench, &systems, load, CLIENTS)?;
     }
     Ok(())
 }
 
-fn compare(bench: &mut Bench, systems: &[System], load: RespLoad) -> Result<()> {
-    let RespLoad { command, keys, clients, pipeline, .. } = load;
-    let case = format!("{command} of {keys} keys by {clients} clients in pipelines of {pipeline}");
+fn start_node(name: &'static str, directory: &Path, binary: &Path) -> Result<System> {
+    let (launch, port) = Launch::alone(directory)?.with_redis_port()?;
+    Ok(System { name, processes: vec![launch.start(binary)?.process], ports: vec![port] })
+}
+
+fn strings(keys: u64) -> [RespLoad; 2] {
+    let value = "v".repeat(64);
+    let fill = (format!("MSET{}", format!(" key:000{KEY} {value}").repeat(100)), keys);
+    let target = if keys == 1 { "one string" } else { "many strings" };
+    [("SET", format!("SET key:{RANDOM} {value}")), ("GET", format!("GET key:{RANDOM}"))].map(|(name, command)| {
+        RespLoad { name: format!("{name} on {target}"), command, range: keys, fill: fill.clone() }
+    })
+}
+
+/// A value of 32 bytes that differs in nearly every request. Kvrocks writes nothing for a field that stays the same.
+fn changing_value() -> String {
+    format!("{}{RANDOM}", "v".repeat(32 - RANDOM.len()))
+}
+
+/// Nearly every `SADD` adds a new member. Redis writes nothing for a member that exists.
+fn small_keys(keys: u64) -> [RespLoad; 4] {
+    let value = Shape::of(keys).value();
+    let fields: String = (0..10).map(|field| format!(" field{field} {value}")).collect();
+    let hashes = format!("HSET hash:000{KEY}{fields}");
+    [
+        ("INCR on many counters", format!("INCR counter:{RANDOM}"), format!("INCR counter:000{KEY}")),
+        ("HSET on many hashes", format!("HSET hash:{RANDOM} field3 {}", changing_value()), hashes.clone()),
+        ("HGETALL on many hashes", format!("HGETALL hash:{RANDOM}"), hashes),
+        ("SADD on many sets", format!("SADD set:{RANDOM} {RANDOM}"), format!("SADD set:000{KEY} first")),
+    ]
+    .map(|(name, command, fill)| RespLoad { name: name.to_owned(), command, range: keys, fill: (fill, keys) })
+}
+
+fn large_keys(elements: u64) -> [RespLoad; 3] {
+    let value = Shape::of(elements).value();
+    [
+        RespLoad {
+            name: "INCR on one counter".to_owned(),
+            command: "INCR counter".to_owned(),
+            range: 1,
+            fill: ("INCR counter".to_owned(), 1),
+        },
+        RespLoad {
+            name: "HSET on one large hash".to_owned(),
+            command: format!("HSET hash {RANDOM} {}", changing_value()),
+            range: elements,
+            fill: (format!("HSET hash{}", format!(" 000{KEY} {value}").repeat(100)), elements),
+        },
+        RespLoad {
+            name: "SADD on one large set".to_owned(),
+            command: format!("SADD set {RANDOM}"),
+            range: 1_000_000_000,
+            fill: (format!("SADD set{}", format!(" 000{KEY}").repeat(100)), elements),
+        },
+    ]
+}
+
+fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: Clients) -> Result<()> {
+    let case = match clients {
+        Clients { connections, pipeline: 1 } => format!("{} by {connections} clients", load.name),
+        Clients { connections, pipeline } => format!("{} by {connections} pipelines of {pipeline}", load.name),
+    };
     if !bench.wants(&case) {
         return Ok(());
     }
-    let mut rows: Vec<Row> = systems.iter().map(|system| Row::new(system.name)).collect();
+    let mut entrants = Vec::new();
+    for system in systems {
+        match redis::fill(system.ports[0], &load.fill.0, load.fill.1) {
+            // An older build may lack the command, or have a lower limit.
+            Err(error) if system.name == BASELINE => eprintln!("skipped: the baseline in {case}: {error:#}"),
+            filled => {
+                filled.with_context(|| format!("{} in {case}", system.name))?;
+                let requests = bench.size(TRIAL_REQUESTS, 100) * clients.pipeline;
+                let per_second = measure(system, load, clients, requests, &mut Row::default())?;
+                settle(bench, &system.ids())?;
+                entrants.push((system, per_second, Row::new(system.name)));
+            }
+        }
+    }
     for _ in 0..bench.options.rounds {
-        for (system, row) in systems.iter().zip(&mut rows) {
-            measure(system, load, row)?;
+        for (system, per_second, row) in &mut entrants {
+            let requests = (*per_second * bench.options.seconds) as u64;
+            *per_second = measure(system, load, clients, requests, row)?;
             settle(bench, &system.ids())?;
         }
     }
-    bench.report.compare(&case, rows);
+    bench.report.compare(&case, entrants.into_iter().map(|(_, _, row)| row).collect());
     Ok(())
 }
 
-fn measure(system: &System, load: RespLoad, row: &mut Row) -> Result<()> {
-    let (RespLoad { command, keys, clients, pipeline, requests }, port) = (load, system.ports[0]);
-    let line = format!("-p {port} -c {clients} -d 64 -t {command} -r {keys} -P {pipeline} -n {requests} --csv");
+/// Adds one round to a row, and returns the requests per second.
+fn measure(system: &System, load: &RespLoad, clients: Clients, requests: u64, row: &mut Row) -> Result<f64> {
+    let (RespLoad { command, range, .. }, Clients { connections, pipeline }) = (load, clients);
+    // The generator counts in milliseconds, so it can't measure a very short run.
+    let (port, requests) = (system.ports[0], requests.max(10 * connections * pipeline));
+    let line = format!("-p {port} -c {connections} -r {range} -P {pipeline} -n {requests} --csv {command}");
     let (before, own) = (Usage::of(&system.ids())?, own_cpu_seconds()?);
     let output = Command::new(GENERATOR).args(line.split(' ')).output()?;
     // The generator ends at the first error reply.
     ensure!(output.status.success(), "{GENERATOR} {line}: {}", String::from_utf8_lossy(&output.stderr));
     let table = String::from_utf8(output.stdout)?.replace('"', "");
     let (names, values) = table.trim().split_once('\n').context("no result")?;
-    for (metric, column) in [("ops/s", "rps"), ("p50 ms", "p50_latency_ms"), ("p99 ms", "p99_latency_ms")] {
+    let column = |column: &'static str| -> Result<f64> {
         let (_, value) = names.split(',').zip(values.split(',')).find(|(name, _)| *name == column).context(column)?;
-        row.add(metric, value.parse()?);
-    }
+        Ok(value.parse()?)
+    };
+    let per_second = column("rps")?;
+    ensure!(per_second.is_finite(), "{GENERATOR} {line} measured no time");
+    row.add("ops/s", per_second);
+    row.add("p50 ms", column("p50_latency_ms")?);
+    row.add("p99 ms", column("p99_latency_ms")?);
     Usage::of(&system.ids())?.report(&before, requests, row);
     row.add("load's CPU µs/op", (own_cpu_seconds()? - own) * 1e6 / requests as f64);
-    Ok(())
+    Ok(per_second)
 }

@@ -19,11 +19,9 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
         let field = Field::start(bench, Shape { value_bytes, ..Shape::of(100) })?;
         let choice = Keys::Uniform(field.shape.keys);
         let load = |ports: &[u16]| reads(ports, field.shape, choice.clone());
-        let contenders = [
-            Contender::new("causeway", vec![field.node.process.id()], load(&[field.node.port])),
-            // The `durable` server answers reads without looking.
-            Contender::new("bare", field.durable.ids(), load(&field.durable.ports)),
-        ];
+        let mut contenders = Contender::builds(&field.node, field.baseline.as_ref(), load);
+        // The `durable` server answers reads without looking.
+        contenders.push(Contender::new("bare", field.durable.ids(), load(&field.durable.ports)));
         side_by_side(bench, &format!("reads of {name}"), CLIENTS, &contenders)?;
         let writers = field.writers(1, &choice);
         field.measure_writes(bench, &format!("writes of {name}"), CLIENTS, &writers)?;

@@ -1,5 +1,7 @@
 //! Durable writes, compared with a server that only parses, one that parses and syncs, Redis, Valkey and etcd.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 
 use crate::bench::{Bench, fill};
@@ -14,6 +16,7 @@ use crate::systems::{Shape, System, etcd, redis, reference};
 pub(super) struct Field {
     pub(super) shape: Shape,
     pub(super) node: Node,
+    pub(super) baseline: Option<Node>,
     parse: System,
     pub(super) durable: System,
     redis: Vec<System>,
@@ -23,8 +26,12 @@ pub(super) struct Field {
 impl Field {
     pub(super) fn start(bench: &mut Bench, shape: Shape) -> Result<Self> {
         // Like Redis, the node is not restarted after it is filled.
-        let node = Launch::alone(&bench.directory()?)?.start(&bench.options.binary)?;
-        fill(&node, shape)?;
+        let (binary, baseline) = (bench.options.binary.clone(), bench.options.baseline.clone());
+        let mut start_filled = |binary: PathBuf| {
+            let node = Launch::alone(&bench.directory()?)?.start(&binary)?;
+            fill(&node, shape).map(|_| node)
+        };
+        let (node, baseline) = (start_filled(binary)?, baseline.map(start_filled).transpose()?);
         let directory = bench.directory()?;
         let key = shape.key().replace('#', "0");
         let write = canned(node.write(&key, &shape.value(), &[])?)?;
@@ -33,6 +40,7 @@ impl Field {
         Ok(Self {
             shape,
             node,
+            baseline,
             parse: reference::start(&directory, Effort::Parse, &read, &write)?,
             durable: reference::start(&directory, durable, &read, &write)?,
             redis: redis::start_all(&directory, shape)?,
@@ -43,11 +51,9 @@ impl Field {
     /// All systems, with a load that writes this many keys in each request.
     pub(super) fn writers(&self, keys: usize, choice: &Keys) -> Vec<Contender> {
         let http = |ports: &[u16]| causeway::writes(ports, self.shape, keys, choice.clone());
-        let mut contenders = vec![
-            Contender::new("causeway", vec![self.node.process.id()], http(&[self.node.port])),
-            Contender::new("durable", self.durable.ids(), http(&self.durable.ports)),
-            Contender::new("parse", self.parse.ids(), http(&self.parse.ports)),
-        ];
+        let mut contenders = Contender::builds(&self.node, self.baseline.as_ref(), http);
+        contenders.push(Contender::new("durable", self.durable.ids(), http(&self.durable.ports)));
+        contenders.push(Contender::new("parse", self.parse.ids(), http(&self.parse.ports)));
         for redis in &self.redis {
             let request = redis::write(self.shape, keys, choice.clone());
             contenders.push(Contender::new(redis.name, redis.ids(), redis::workload(redis.ports[0], vec![request])));
@@ -118,10 +124,8 @@ pub(super) fn mixed(bench: &mut Bench) -> Result<()> {
         reads.requests.push(crate::load::Request { share: 5, ..write });
         reads
     };
-    let mut contenders = vec![
-        Contender::new("causeway", vec![field.node.process.id()], http(&[field.node.port])),
-        Contender::new("durable", field.durable.ids(), http(&field.durable.ports)),
-    ];
+    let mut contenders = Contender::builds(&field.node, field.baseline.as_ref(), http);
+    contenders.push(Contender::new("durable", field.durable.ids(), http(&field.durable.ports)));
     for redis in &field.redis {
         let mut requests = vec![redis::read(shape, keys.clone()), redis::write(shape, 1, keys.clone())];
         (requests[0].share, requests[1].share) = (95, 5);

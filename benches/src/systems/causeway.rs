@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Shape;
 use crate::client;
 use crate::load::{Keys, Protocol, Request, Right, Template, Workload};
-use crate::process::{Process, free_ports};
+use crate::process::{Process, disk_bytes, free_ports};
 use crate::references::Canned;
 
 /// A version vector from `/status`: origin → counter.
@@ -60,6 +60,14 @@ impl Launch {
         settings.iter().fold(self, |launch, (name, value)| launch.with(name, value))
     }
 
+    /// Turns the Redis protocol on, and also returns its port.
+    pub fn with_redis_port(self) -> Result<(Self, u16)> {
+        // The node's other ports are still free, too.
+        let ports = free_ports(self.ports.len() + 1)?;
+        let port = ports.into_iter().find(|port| !self.ports.contains(port)).context("no free port")?;
+        Ok((self.with("CAUSEWAY_REDIS_LISTEN", &format!("127.0.0.1:{port}")), port))
+    }
+
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
@@ -82,6 +90,20 @@ impl Launch {
         let mut process = Process::start("causeway", &self.directory, &command)?;
         process.until("ready", || client::get(port, "/readyz").is_ok_and(|answer| answer.status == 200))?;
         Ok(Node { process, port })
+    }
+}
+
+/// The bytes that a node's data directory takes.
+pub struct DiskSpace {
+    /// Everything but the log.
+    pub keys: u64,
+    pub log: u64,
+}
+
+impl DiskSpace {
+    pub fn of(data: &Path) -> Result<Self> {
+        let log = disk_bytes(&data.join("store/log"))?;
+        Ok(Self { keys: disk_bytes(data)?.saturating_sub(log), log })
     }
 }
 
@@ -111,6 +133,13 @@ impl Node {
     /// How many keys it holds.
     pub fn keys(&self) -> Result<u64> {
         client::json(self.port, "/status")?["keys"].as_u64().context("a status without keys")
+    }
+
+    /// The value of a metric without labels.
+    pub fn metric(&self, name: &str) -> Result<f64> {
+        let metrics = String::from_utf8(client::get(self.port, "/metrics")?.body)?;
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(value.with_context(|| format!("there is no metric {name}"))?.parse()?)
     }
 
     /// Sends a write and returns the answer.

@@ -1,13 +1,16 @@
-//! Redis and Valkey, configured to sync every write before they answer. They never rewrite their log.
+//! Redis, Valkey and Kvrocks, configured to sync every write before they answer, and requests in their protocol. Redis
+//! and Valkey never rewrite their log.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::{Shape, System, installed};
 use crate::load::{Amount, Keys, Pace, Protocol, Request, Right, Template, Workload, run};
-use crate::process::{Process, free_ports};
+use crate::process::{PATIENCE, Process, free_ports};
 
 /// Starts those of Redis and Valkey that are installed, with these keys.
 pub fn start_all(directory: &Path, shape: Shape) -> Result<Vec<System>> {
@@ -21,11 +24,39 @@ fn start(name: &'static str, program: &Path, directory: &Path, shape: Shape) -> 
     command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
     let mut process = Process::start(name, directory, &command)?;
-    process.until("ready", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok())?;
-    let keys = shape.keys_a_request();
-    let fill = workload(port, vec![write(shape, keys, Keys::fresh(0))]);
-    run(&fill, 8, Pace::Closed, Amount::Requests(shape.keys.div_ceil(keys as u64)))?;
+    process.until("ready", || TcpStream::connect(("127.0.0.1", port)).is_ok())?;
+    fill(port, &write_command(shape, shape.keys_a_request()), shape.keys)?;
     Ok(System { name, processes: vec![process], ports: vec![port] })
+}
+
+/// Starts an empty Kvrocks, if it is installed.
+pub fn start_kvrocks(directory: &Path) -> Result<Option<System>> {
+    let Some(program) = installed("kvrocks") else { return Ok(None) };
+    let port = free_ports(1)?[0];
+    let mut command = Command::new(program);
+    command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir", "."]);
+    command.args(["--rocksdb.write_options.sync", "yes"]);
+    let mut process = Process::start("kvrocks", directory, &command)?;
+    process.until("ready", || expect_number(port, "EXISTS nothing", 0).is_ok())?;
+    Ok(Some(System { name: "kvrocks", processes: vec![process], ports: vec![port] }))
+}
+
+/// Repeats a command until it has had the first `count` numbers in its places for keys.
+pub fn fill(port: u16, command: &str, count: u64) -> Result<()> {
+    let request = request(command, Keys::fresh(0));
+    let requests = count.div_ceil(request.template.keys().max(1) as u64);
+    run(&workload(port, vec![request]), 8, Pace::Closed, Amount::Requests(requests)).map(drop)
+}
+
+/// Sends a command on a new connection, and checks its reply.
+pub fn expect_number(port: u16, command: &str, expected: u64) -> Result<()> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(encode(command).as_bytes())?;
+    let mut reply = String::new();
+    BufReader::new(stream).read_line(&mut reply)?;
+    ensure!(reply == format!(":{expected}\r\n"), "{command} is answered {reply:?} instead of {expected}");
+    Ok(())
 }
 
 /// A load of one or several kinds of requests.
@@ -33,20 +64,28 @@ pub fn workload(port: u16, requests: Vec<Request>) -> Workload {
     Workload { protocol: Protocol::Resp, ports: vec![port], requests }
 }
 
+/// A command that must succeed. Spaces separate its words.
+pub fn request(command: &str, keys: Keys) -> Request {
+    Request { share: 1, template: Template::new(&encode(command)), keys, right: Right { status: 200, body: None } }
+}
+
 /// `SET`, or `MSET` for several keys.
 pub fn write(shape: Shape, keys: usize, choice: Keys) -> Request {
-    let mut words = vec![if keys == 1 { "SET".to_owned() } else { "MSET".to_owned() }];
-    words.extend((0..keys).flat_map(|_| [shape.key(), shape.value()]));
-    Request { share: 1, template: command(&words), keys: choice, right: Right { status: 200, body: None } }
+    request(&write_command(shape, keys), choice)
 }
 
 /// `GET`.
 pub fn read(shape: Shape, choice: Keys) -> Request {
-    let template = command(&["GET".to_owned(), shape.key()]);
-    Request { share: 1, template, keys: choice, right: Right { status: 200, body: Some(shape.value_bytes) } }
+    let right = Right { status: 200, body: Some(shape.value_bytes) };
+    Request { right, ..request(&format!("GET {}", shape.key()), choice) }
 }
 
-fn command(words: &[String]) -> Template {
-    let words_text: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-    Template::new(&format!("*{}\r\n{words_text}", words.len()))
+fn write_command(shape: Shape, keys: usize) -> String {
+    let name = if keys == 1 { "SET" } else { "MSET" };
+    format!("{name}{}", format!(" {} {}", shape.key(), shape.value()).repeat(keys))
+}
+
+fn encode(command: &str) -> String {
+    let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{}", words.len(), words.concat())
 }

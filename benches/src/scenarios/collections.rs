@@ -1,0 +1,210 @@
+//! A hash and a set of a million elements: what a write of one element costs, and what their removal does to a node.
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::bench::Bench;
+use crate::comparison::{Contender, settle, side_by_side};
+use crate::load::{Amount, KEY, Keys, Pace, Workload, run};
+use crate::process::{PATIENCE, memory};
+use crate::report::Row;
+use crate::systems::causeway::{DiskSpace, Launch, Node};
+use crate::systems::{Shape, redis};
+
+const SMALL: u64 = 10;
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// The other client sends so many requests a second during a removal.
+const REQUESTS_PER_SECOND: f64 = 500.0;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+/// A removal has ended if the disk space is back, and the node has written no op for this long.
+const QUIET: Duration = Duration::from_secs(2);
+const MAX_REMOVAL: Duration = Duration::from_secs(900);
+
+/// The commands of a type of collection.
+struct TypeCommands {
+    name: &'static str,
+    write: &'static str,
+    count: &'static str,
+    /// What follows an element's name in a write.
+    value: &'static str,
+}
+
+const TYPES: [TypeCommands; 2] = [
+    TypeCommands { name: "hash", write: "HSET", count: "HLEN", value: " vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv" },
+    TypeCommands { name: "set", write: "SADD", count: "SCARD", value: "" },
+];
+
+impl TypeCommands {
+    /// The key of the collection with this many elements.
+    fn key(&self, size: u64) -> String {
+        format!("{}:{size}", self.name)
+    }
+
+    /// A command that writes some elements of the collection with this size.
+    fn write(&self, size: u64, elements: u64) -> String {
+        format!("{} {}{}", self.write, self.key(size), format!(" 000{KEY}{}", self.value).repeat(elements as usize))
+    }
+}
+
+/// A node with a large and a small collection of each type.
+struct FilledNode {
+    node: Node,
+    redis_port: u16,
+    data: PathBuf,
+    /// The number of elements of a large collection.
+    large: u64,
+}
+
+pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+    let first = FilledNode::start(bench)?;
+    for commands in &TYPES {
+        first.compare_writes(bench, commands)?;
+    }
+    let mut unused = Some(first);
+    for (case, command, argument) in [("DEL", "DEL", ""), ("expiry", "PEXPIRE", " 1")] {
+        if bench.wants(case) {
+            let filled = unused.take().map_or_else(|| FilledNode::start(bench), Ok)?;
+            let commands = TYPES.map(|commands| format!("{command} {}{argument}", commands.key(filled.large)));
+            let row = filled.remove(&commands, bench.options.smoke)?;
+            bench.report.add(&format!("{case} of a hash and a set of {} elements each", filled.large), vec![row]);
+        }
+    }
+    Ok(())
+}
+
+impl FilledNode {
+    fn start(bench: &mut Bench) -> Result<Self> {
+        let (launch, redis_port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
+        let node = launch.start(&bench.options.binary)?;
+        // Even the small size is more than one op removes.
+        let large = bench.size(1_000_000, 12_000);
+        for commands in &TYPES {
+            for size in [SMALL, large] {
+                redis::fill(redis_port, &commands.write(size, size.min(100)), size)?;
+                redis::expect_number(redis_port, &format!("{} {}", commands.count, commands.key(size)), size)?;
+            }
+        }
+        settle(bench, &[node.process.id()])?;
+        Ok(Self { node, redis_port, data: launch.data(), large })
+    }
+
+    fn load(&self, command: &str, keys: Keys) -> Workload {
+        redis::workload(self.redis_port, vec![redis::request(command, keys)])
+    }
+
+    /// Writes existing elements, so that the collections keep their sizes.
+    fn compare_writes(&self, bench: &mut Bench, commands: &TypeCommands) -> Result<()> {
+        let contenders = [self.large, SMALL].map(|size| {
+            let load = self.load(&commands.write(size, 1), Keys::Uniform(size));
+            Contender::new(&format!("{size} elements"), vec![self.node.process.id()], load)
+        });
+        let case = format!("{} of one element: the log", commands.write);
+        if bench.wants(&case) {
+            let row = |contender: &Contender| -> Result<Row> {
+                Ok(Row::new(&contender.name).with("bytes logged", self.logged_bytes(&contender.workload)?))
+            };
+            bench.report.add(&case, contenders.iter().map(row).collect::<Result<_>>()?);
+        }
+        for clients in [1, 64] {
+            let (case, before) = (format!("{} of one element by {clients} clients", commands.write), self.node.ops()?);
+            let answered: u64 = side_by_side(bench, &case, clients, &contenders)?.iter().sum();
+            let written = self.node.ops()? - before;
+            ensure!(written == answered, "{written} ops for {answered} requests");
+        }
+        Ok(())
+    }
+
+    /// The most that one of several requests adds to the log. The node may trim the log during some of them.
+    fn logged_bytes(&self, load: &Workload) -> Result<f64> {
+        (0..20).try_fold(0.0, |most: f64, _| {
+            let before = self.node.metric("causeway_log_bytes")?;
+            run(load, 1, Pace::Closed, Amount::Requests(1))?;
+            Ok(most.max(self.node.metric("causeway_log_bytes")? - before))
+        })
+    }
+
+    /// Sends the commands that end the large collections, and observes the node while it removes their elements.
+    fn remove(&self, commands: &[String], is_smoke: bool) -> Result<Row> {
+        let (process, port) = (self.node.process.id(), self.redis_port);
+        let (memory_before, disk_before) = (memory(process)?, DiskSpace::of(&self.data)?.keys);
+        let (progress, answered) = thread::scope(|scope| {
+            let ops = self.node.ops()?;
+            let sending = scope.spawn(|| {
+                let began = Instant::now();
+                commands.iter().try_for_each(|command| redis::expect_number(port, command, 1)).map(|()| began.elapsed())
+            });
+            let mut progress = RemovalProgress::new(ops, disk_before);
+            while !sending.is_finished() {
+                progress.observe(self)?;
+            }
+            let answered = sending.join().ok().context("the client panicked")??;
+            progress.observe(self)?;
+            // An expired collection stays for a minute: too long for a smoke test.
+            while !is_smoke && !progress.has_ended() {
+                progress.observe(self)?;
+            }
+            anyhow::Ok((progress, answered))
+        })?;
+        for commands in &TYPES {
+            redis::expect_number(port, &format!("EXISTS {}", commands.key(self.large)), 0)?;
+            redis::expect_number(port, &format!("{} {}", commands.count, commands.key(SMALL)), SMALL)?;
+        }
+        let mut row = Row::new("causeway")
+            .with("answered ms", answered.as_secs_f64() * 1e3)
+            .with("other client's longest wait ms", progress.longest_wait_ms)
+            .with("removed s", progress.last_op.as_secs_f64())
+            .with("peak MiB before", memory_before.peak as f64 / MIB)
+            .with("peak MiB after", memory(process)?.peak as f64 / MIB)
+            .with("keys MB before", disk_before as f64 / 1e6)
+            .with("keys MB after", DiskSpace::of(&self.data)?.keys as f64 / 1e6);
+        if let Some(time) = progress.space_back {
+            row.add("space back s", time.as_secs_f64());
+        }
+        Ok(row)
+    }
+}
+
+/// What another client and the operator see of a removal. Durations count from its command.
+struct RemovalProgress {
+    began: Instant,
+    longest_wait_ms: f64,
+    /// The node's ops, without those that the other client wrote.
+    ops: u64,
+    other_ops: u64,
+    last_op: Duration,
+    disk_before: u64,
+    /// When the keys first took at most a tenth of `disk_before`.
+    space_back: Option<Duration>,
+}
+
+impl RemovalProgress {
+    fn new(ops: u64, disk_before: u64) -> Self {
+        let (began, last_op) = (Instant::now(), Duration::ZERO);
+        Self { began, longest_wait_ms: 0.0, ops, other_ops: 0, last_op, disk_before, space_back: None }
+    }
+
+    /// Writes as another client for a moment, and then takes a sample.
+    fn observe(&mut self, filled: &FilledNode) -> Result<()> {
+        ensure!(self.began.elapsed() < MAX_REMOVAL, "the removal does not end");
+        let load = filled.load(&format!("SET other {}", Shape::of(1).value()), Keys::One(0));
+        let outcome = run(&load, 1, Pace::Open(REQUESTS_PER_SECOND), Amount::Time(SAMPLE_INTERVAL))?;
+        self.longest_wait_ms = self.longest_wait_ms.max(outcome.latency_ms(1.0));
+        self.other_ops += outcome.requests;
+        let ops = filled.node.ops()? - self.other_ops;
+        if ops > self.ops {
+            (self.ops, self.last_op) = (ops, self.began.elapsed());
+        }
+        if self.space_back.is_none() && DiskSpace::of(&filled.data)?.keys <= self.disk_before / 10 {
+            self.space_back = Some(self.began.elapsed());
+        }
+        Ok(())
+    }
+
+    fn has_ended(&self) -> bool {
+        self.began.elapsed() - self.last_op > if self.space_back.is_some() { QUIET } else { PATIENCE }
+    }
+}
