@@ -34,16 +34,26 @@ def test_commands_in_both_protocols(node: Node, tool: str) -> None:
 
 
 @both_tools
+def test_sets_in_both_protocols(node: Node, tool: str) -> None:
+    typed = b"SADD s a b\nSADD t b c\nSREM s a\nSINTERSTORE both s t\nTYPE both\n"
+    assert ask(node, tool=tool, stdin=typed).splitlines() == ["2", "2", "1", "1", "set"]
+    assert ask(node, "--no-raw", "SMEMBERS", "both", tool=tool) == '1) "b"'
+    assert ask(node, "--no-raw", "-3", "SMEMBERS", "both", tool=tool) == '1~ "b"'
+
+
+@both_tools
 def test_many_keys_are_loaded_listed_and_measured(node: Node, tool: str) -> None:
     keys = [f"k{number:04}" for number in range(3000)]
     commands = "".join(f"SET {key} v\r\n" for key in keys) + "SET long 0123456789\r\nHSET wide a 1 b 2\r\n"
-    assert ask(node, "--pipe", tool=tool, stdin=commands.encode()).endswith("errors: 0, replies: 3002")
-    assert ask(node, "--scan", tool=tool).split() == [*keys, "long", "wide"]
+    commands += "".join(f"SADD members {key}\r\n" for key in keys)
+    assert ask(node, "--pipe", tool=tool, stdin=commands.encode()).endswith("errors: 0, replies: 6002")
+    assert ask(node, "--scan", tool=tool).split() == [*keys, "long", "members", "wide"]
     assert ask(node, "--scan", "--pattern", "k*7", tool=tool).split() == keys[7::10]
     report = ask(node, "--bigkeys", tool=tool)
-    assert "Sampled 3002 keys" in report
+    assert "Sampled 3003 keys" in report
     assert re.search(r"string found \W+long\W+ has 10 bytes", report)
     assert re.search(r"hash found \W+wide\W+ has 2 fields", report)
+    assert re.search(r"set found \W+members\W+ has 3000 members", report)
 
 
 def type_until(terminal: int, typed: str, expected: str) -> None:
@@ -72,6 +82,7 @@ def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
         type_until(terminal, "", prompt)
         type_until(terminal, "help SET\r", rf"key value \[NX\|XX\].*Writes a value.*{prompt}")
         type_until(terminal, "help @hash\r", f"HGETALL.*{prompt}")
+        type_until(terminal, "help @set\r", f"SINTERCARD.*{prompt}")
         type_until(terminal, "setex ", "key seconds value")
         type_until(terminal, "k 3600 typed\r", f"OK.*{prompt}")
         os.write(terminal, b"quit\r")
@@ -94,6 +105,19 @@ def test_the_default_benchmark_stops_at_lists(node: Node) -> None:
     command = ["redis-benchmark", "-p", str(node.redis_port), "-n", "100", "-q"]
     result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     assert result.returncode == 1 and "unknown command 'LPUSH'" in result.stderr
+
+
+def test_benchmarks_at_all_nodes_add_up(cluster: Cluster, node: Node) -> None:
+    """Each node increments a number that was set, and a field, without knowing of the other two."""
+    ask(node, stdin=b"SET n 10\nHSET h n 10\n")
+    cluster.until_equal()
+    with cluster.without(0), cluster.without(1):
+        for number, each in enumerate(cluster.nodes):
+            for command in ("INCR n", "HINCRBY h n 1", f"SADD s {number}"):
+                output_of("redis-benchmark", "-p", str(each.redis_port), "-n", "1000", "-q", *command.split())
+    cluster.until_equal()
+    for each in cluster.nodes:
+        assert ask(each, stdin=b"GET n\nHGET h n\nSCARD s\n").split() == ["3010", "3010", "3"]
 
 
 def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -> None:

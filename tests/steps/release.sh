@@ -113,7 +113,7 @@ step_generated() {
 
 # Libraries, web applications and tools for Redis.
 step_redis() {
-  local kits=../shared/redis kit selected=test_tools.py
+  local kits=../shared/redis kit selected=(test_tools.py)
   export CAUSEWAY_TEST_KITS=$scratch/kits
   need_static_binary
   PATH=$PATH:$(tests/valkey)
@@ -124,12 +124,23 @@ step_redis() {
     for kit in node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
-    selected=.
+    selected+=(test_kits.py test_sessions.py)
   else
     leave_out "libraries and web applications for Redis, which are not in $kits"
   fi
+  if [ -d "$kits/apps" ]; then
+    need_redis_apps "$kits/apps"
+    selected+=(test_apps.py::test_launchdarkly_stores_1500_flags)
+    if command -v gitea >/dev/null; then
+      selected+=(test_apps.py::test_gitea_caches_after_long_use)
+    else
+      leave_out "Gitea with its cache in Causeway, because gitea is not installed"
+    fi
+  else
+    leave_out "Gitea and LaunchDarkly, whose drivers are not in $kits/apps"
+  fi
   need_python_client
-  CAUSEWAY_BINARY=$binary check_python tests/redis "$selected"
+  CAUSEWAY_BINARY=$binary check_python tests/redis "${selected[@]}"
 }
 
 # Runs every benchmark briefly. The benchmarks check each answer.
