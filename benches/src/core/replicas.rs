@@ -5,10 +5,10 @@ use std::hint::black_box;
 
 use causeway::causality::{Dot, NodeId, WallMs};
 use causeway::replica::{
-    Effect, Input, KeyStates, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replaces, Replica,
-    ReplicaOptions, RequestId, Seed, Statement, Unreadable, Write,
+    Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replaces, Replica, ReplicaOptions,
+    RequestId, Seed, Statement, Write,
 };
-use causeway::types::{Key, Siblings};
+use causeway::types::{ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
 /// Writes use these keys in turn.
 const KEYS: u64 = 1000;
@@ -16,13 +16,21 @@ const OPS_A_PUSH: usize = 64;
 /// After this many pushes, all keys have a value.
 pub(super) const FILLING_PUSHES: usize = KEYS as usize / OPS_A_PUSH + 1;
 
-/// The stored siblings, in memory.
+/// The stored siblings, in memory. The measured writes are strings, so no key has elements.
 #[derive(Default)]
 struct States(BTreeMap<Key, Siblings>);
 
 impl KeyStates for States {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.0.get(key).cloned().unwrap_or_default())
+    }
+
+    fn element(&self, _: &str, _: &Name) -> Result<Siblings, Unreadable> {
+        Ok(Siblings::default())
+    }
+
+    fn elements(&self, _: &str, _: &NameRange) -> ElementRecords<'_> {
+        Box::new(std::iter::empty())
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn apply<const COUNT: usize>(_: usize) -> Box<dyn FnMut()> {
     let entry = Entry::new("key".into(), Some("v".repeat(32).into()), replaces);
     Box::new(move || {
         let mut siblings = black_box(&held).clone();
-        siblings.apply(dot(COUNT), Hlc(1), 1, black_box(&entry));
+        siblings.apply_entry(dot(COUNT), Hlc(1), 1, black_box(&entry), &mut []);
         black_box(siblings);
     })
 }
