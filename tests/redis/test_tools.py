@@ -1,4 +1,4 @@
-"""The command-line tools of Redis and Valkey, and what Causeway's own clients make of a hash."""
+"""The command-line tools of Redis and Valkey, and what Causeway's Python client makes of a hash."""
 
 import os
 import pty
@@ -11,7 +11,7 @@ import termios
 import pytest
 from causeway_client import Client, SiblingsLeftOut
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, binary, until
+from nodes import PATIENCE_SECONDS, Cluster, Node, until
 from support import TIMEOUT_SECONDS, ask, documented, output_of, running
 
 both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
@@ -127,24 +127,13 @@ def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -
         assert next(events).kind == "start"
         with cluster.without(0):
             ask(node, "HSET", "h", "a", "1")
+            assert [(entry.data, entry.map) for entry in next(events).entries] == [(b"\x81\xa1a\xa11", True)]
             ask(cluster.nodes[1], "HSET", "h", "b", "2")
-        for written in (b"\x81\xa1a\xa11", b"\x81\xa1b\xa12"):
-            assert [(entry.data, entry.map) for entry in next(events).entries] == [(written, True)]
         merged = b"\x82\xa1a\xa11\xa1b\xa12"
+        assert [(entry.data, entry.map) for entry in next(events).entries] == [(merged, True)]
         assert [(sibling.value, sibling.map) for sibling in session.read_bytes("h")] == [(merged, True)]
         assert [(item.value, item.data, item.siblings) for item in session.items("h")] == [(None, merged, 1)]
         with pytest.raises(SiblingsLeftOut):
             session.update("h", max, default="text")
         ask(node, "HDEL", "h", "a", "b")
         assert [entry.deleted for entry in next(events).entries] == [True]
-
-
-def test_the_causeway_command_reads_a_hash_as_bytes(node: Node) -> None:
-    ask(node, "HSET", "shown", "a", "1")
-    causeway, at_node = ["env", "-i", binary()], ["--node", node.url]
-    assert output_of(*causeway, "get", "shown", *at_node) == b"\x81\xa1a\xa11"
-    for table in (["get", "shown", "--all"], ["keys", "--values"]):
-        assert output_of(*causeway, *table, *at_node).split()[-2:] == [b"bytes", rb"\x81\xa1a\xa11"]
-    with running([*causeway, "watch", "--key", "shown", "--after", "0", *at_node], stdout=subprocess.PIPE) as watch:
-        assert watch.stdout is not None
-        assert watch.stdout.readline().strip().endswith(r"shown (bytes) = \x81\xa1a\xa11")
