@@ -60,9 +60,7 @@ impl Entry {
 
     /// Whether the entry may change the sum of a counter.
     pub(crate) fn may_change_sum(&self) -> bool {
-        self.is_add()
-            || self.is_delete()
-            || (!self.is_touch() && self.meta.as_ref().is_some_and(|it| !it.resets.is_empty()))
+        self.is_add() || self.is_delete() || (!self.is_touch() && !self.replaces.is_empty())
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
