@@ -31,6 +31,13 @@ pub struct BinarySibling {
     /// Whether the value is a hash of the Redis protocol, in MessagePack.
     #[serde(default)]
     pub map: bool,
+    /// Whether the value is a set of the Redis protocol, as an array in MessagePack.
+    #[serde(default)]
+    pub set: bool,
+    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// [`Session::elements`](crate::Session::elements).
+    #[serde(default)]
+    pub too_large: bool,
 }
 
 /// Like [`Siblings`](crate::Siblings), but it includes the values that are not text.
@@ -70,6 +77,16 @@ pub struct Item {
     /// Whether the value is the sum of a counter, in decimal.
     #[serde(default)]
     pub counter: bool,
+    /// Whether the value is a hash of the Redis protocol, in MessagePack.
+    #[serde(default)]
+    pub map: bool,
+    /// Whether the value is a set of the Redis protocol, as an array in MessagePack.
+    #[serde(default)]
+    pub set: bool,
+    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// [`Session::elements`](crate::Session::elements).
+    #[serde(default)]
+    pub too_large: bool,
 }
 
 impl Item {

@@ -138,6 +138,8 @@ pub enum ProblemKind {
     /// Bytes, expiries and counters need support on every node, and a member is older or has not answered yet.
     /// [`Problem::members`] names it in `node` and `address`.
     NotSupportedYet,
+    /// A read of elements found a value that is neither a hash nor a set.
+    NotACollection,
 }
 
 /// Writes of one origin that the session has seen and a node lacks.
@@ -181,6 +183,7 @@ impl Problem {
             ("/problems/idempotency-key-reused", _) => ProblemKind::IdempotencyKeyReused,
             ("/problems/context-not-reached", _) => ProblemKind::ContextNotReached,
             ("/problems/not-a-counter", _) => ProblemKind::NotACounter,
+            ("/problems/not-a-collection", _) => ProblemKind::NotACollection,
             ("/problems/not-supported-yet", _) => ProblemKind::NotSupportedYet,
             (_, 400 | 415 | 422) => ProblemKind::BadRequest,
             (_, 401 | 403) => ProblemKind::NotAllowed,

@@ -26,6 +26,7 @@
 mod binary;
 mod client;
 mod decode;
+mod element;
 mod error;
 mod http;
 mod logic;
@@ -36,6 +37,7 @@ mod watch;
 
 pub use binary::{BinarySibling, BinarySiblings, Item};
 pub use client::{Client, ClientBuilder};
+pub use element::Element;
 pub use error::{Error, Lack, OutcomeUnknown, Problem, ProblemKind};
 pub use logic::events::RawEvent;
 pub use logic::steps::Failure;

@@ -9,9 +9,9 @@ use futures_util::stream;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use crate::logic::errands::{Errand, Fetch, Key, Merged, NOT_ENOUGH, Read, Run, Set, Step, Update};
+use crate::logic::errands::{Errand, Fetch, Key, Merged, NOT_ENOUGH, Read, Run, Set, Step, Update, with_query};
 use crate::logic::seen::Seen;
-use crate::{BinarySiblings, Client, Deleted, Item, Siblings, Values, WriteOptions, Written};
+use crate::{BinarySiblings, Client, Deleted, Element, Item, Siblings, Values, WriteOptions, Written};
 
 /// A stream over a list that the session reads page by page.
 pub type Listing<'a, T> = Pin<Box<dyn Stream<Item = Result<T, Error>> + Send + 'a>>;
@@ -217,34 +217,40 @@ impl Session {
 
     /// Lists the keys that begin with `prefix`, in byte order. The timeout applies to each page of 1000 keys.
     pub fn keys(&mut self, prefix: impl Into<String>) -> Listing<'_, String> {
-        let keys = self.list("/keys", 1000, prefix.into());
+        let keys = self.list("/keys".to_owned(), 1000, prefix.into());
         Box::pin(futures_util::TryStreamExt::map_ok(keys, |Key { key }| key))
     }
 
     /// Lists the keys that begin with `prefix` with their values, in byte order. Each page is from one instant.
     pub fn items(&mut self, prefix: impl Into<String>) -> Listing<'_, Item> {
-        Box::pin(self.list("/keys?values=true", 1000, prefix.into()))
+        Box::pin(self.list("/keys?values=true".to_owned(), 1000, prefix.into()))
     }
 
     /// Lists the keys that begin with `prefix` and have several siblings, with these siblings.
     pub fn conflicts(&mut self, prefix: impl Into<String>) -> Listing<'_, Siblings> {
-        Box::pin(self.list("/conflicts", 100, prefix.into()))
+        Box::pin(self.list("/conflicts".to_owned(), 100, prefix.into()))
+    }
+
+    /// Lists the fields of a hash or the members of a set; nothing if the key has no value. Each page of 1000 elements is
+    /// from one instant. Of a hash and a set that were written concurrently, it lists the newer.
+    pub fn elements(&mut self, key: impl Into<String>) -> Listing<'_, Element> {
+        Box::pin(self.list(with_query("/elements", [("key", key.into())]), 1000, String::new()))
     }
 
     fn list<T: DeserializeOwned + Send + 'static>(
         &mut self,
-        path: &'static str,
+        path: String,
         limit: u32,
         prefix: String,
     ) -> impl Stream<Item = Result<T, Error>> + Send + '_ {
         let begin = (self, VecDeque::new(), Some(None::<String>));
         stream::try_unfold(begin, move |(session, mut page, mut after)| {
-            let prefix = prefix.clone();
+            let (path, prefix) = (path.clone(), prefix.clone());
             async move {
                 while page.is_empty()
                     && let Some(from) = after
                 {
-                    let (_, found) = session.run(Fetch::page(path, limit, &prefix, from.as_deref())).await?;
+                    let (_, found) = session.run(Fetch::page(&path, limit, &prefix, from.as_deref())).await?;
                     page = found.keys.into();
                     after = found.next.map(Some);
                 }

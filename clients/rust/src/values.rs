@@ -345,10 +345,17 @@ pub struct Entry {
     /// Whether the value is the sum of a counter, in decimal.
     #[serde(default)]
     pub counter: bool,
-    /// Whether the write changed a hash of the Redis protocol. The bytes are the writer's hash, in MessagePack: read
-    /// the key to get the merge with concurrent writes.
+    /// Whether the write changed a hash of the Redis protocol. The bytes are the whole hash in MessagePack, as the
+    /// node had it when it sent the event; there are none if the hash was gone by then.
     #[serde(default)]
     pub map: bool,
+    /// Like `map`, for a set, which is an array in MessagePack.
+    #[serde(default)]
+    pub set: bool,
+    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// [`Session::elements`](crate::Session::elements).
+    #[serde(default)]
+    pub too_large: bool,
     /// The dots of the siblings that the write removed.
     pub replaces: Vec<String>,
 }

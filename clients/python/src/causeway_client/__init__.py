@@ -12,6 +12,7 @@ from causeway_client._errors import (
     CausewayError,
     ContextNotReached,
     IdempotencyKeyReused,
+    NotACollection,
     NotACounter,
     NotAllowed,
     NotSupportedYet,
@@ -25,7 +26,7 @@ from causeway_client._errors import (
 )
 from causeway_client._sessions import Acks, Merge, Replaces
 from causeway_client._sync import Client, Session, Watch
-from causeway_client._values import Deleted, Entry, Event, Item, Sibling, Siblings, Written
+from causeway_client._values import Deleted, Element, Entry, Event, Item, Sibling, Siblings, Written
 
 __all__ = [
     "Acks",
@@ -39,11 +40,13 @@ __all__ = [
     "Client",
     "ContextNotReached",
     "Deleted",
+    "Element",
     "Entry",
     "Event",
     "IdempotencyKeyReused",
     "Item",
     "Merge",
+    "NotACollection",
     "NotACounter",
     "NotAllowed",
     "NotSupportedYet",

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
     from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
-    from causeway_client._values import Deleted, Event, Item, Siblings, Value, Written
+    from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
 class AsyncClient:
@@ -236,6 +236,16 @@ class AsyncSession:
             page, after = await self._run(self._core.conflicts(prefix, after, timeout))
             for siblings in page:
                 yield siblings
+            if after is None:
+                return
+
+    async def elements(self, key: str, *, timeout: float | None = None) -> AsyncIterator[Element]:
+        """List the fields of a hash or the members of a set, as `Session.elements` does."""
+        after: str | None = None
+        while True:
+            page, after = await self._run(self._core.elements(key, after, timeout))
+            for element in page:
+                yield element
             if after is None:
                 return
 

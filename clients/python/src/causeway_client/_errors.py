@@ -126,6 +126,10 @@ class NotACounter(Problem):
     """`add` found a value that is not a counter under `members["key"]`: delete it, or use another key."""
 
 
+class NotACollection(Problem):
+    """`elements` found a value that is neither a hash nor a set under `members["key"]`."""
+
+
 class NotSupportedYet(Problem):
     """A member of the cluster is too old for bytes, expiries and counters: upgrade it.
 
@@ -160,6 +164,7 @@ _BY_TYPE: dict[str, type[Problem]] = {
     "/problems/too-many-siblings": TooManySiblings,
     "/problems/idempotency-key-reused": IdempotencyKeyReused,
     "/problems/not-a-counter": NotACounter,
+    "/problems/not-a-collection": NotACollection,
     "/problems/not-supported-yet": NotSupportedYet,
     "/problems/context-not-reached": ContextNotReached,
 }

@@ -6,7 +6,7 @@ from base64 import b64decode, b64encode
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from causeway_client._values import Entry, Item, Sibling, Siblings
+from causeway_client._values import Element, Entry, Item, Sibling, Siblings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,8 +32,13 @@ def item(members: Mapping[str, Any]) -> Item:
         siblings=members["siblings"],
         binary=_binary(members),
         expires_at=expiry(members.get("expires_at")),
-        counter=members.get("counter", False),
+        **_flags(members),
     )
+
+
+def element(members: Mapping[str, Any]) -> Element:
+    """Parse an element of a page in base64."""
+    return Element(b64decode(members["name_base64"], validate=True), _binary(members))
 
 
 def entry(members: Mapping[str, Any]) -> Entry:
@@ -44,8 +49,7 @@ def entry(members: Mapping[str, Any]) -> Entry:
         replaces=tuple(members["replaces"]),
         binary=_binary(members),
         expires_at=expiry(members.get("expires_at")),
-        counter=members.get("counter", False),
-        map=members.get("map", False),
+        **_flags(members),
     )
 
 
@@ -63,9 +67,12 @@ def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
         written_at=datetime.fromisoformat(members["written_at"]),
         arrival=members["arrival"],
         expires_at=expiry(members.get("expires_at")),
-        counter=members.get("counter", False),
-        map=members.get("map", False),
+        **_flags(members),
     )
+
+
+def _flags(members: Mapping[str, Any]) -> dict[str, bool]:
+    return {flag: members.get(flag, False) for flag in ("counter", "map", "set", "too_large")}
 
 
 def _binary(members: Mapping[str, Any]) -> bytes | None:

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 from causeway_client import _errors as errors
 from causeway_client import _json
 from causeway_client._calls import Call, Settings, Write, ask_once, check_header, perform
-from causeway_client._values import Deleted, Item, Siblings, Value, Written
+from causeway_client._values import Deleted, Element, Item, Siblings, Value, Written
 
 if TYPE_CHECKING:
     from causeway_client._steps import Answer, Program, Result
@@ -153,6 +153,15 @@ class SessionCore:
 
         def parse(body: Mapping[str, Any]) -> tuple[list[Siblings], str | None]:
             return _json.all_siblings(body), body["next"]
+
+        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
+
+    def elements(self, key: str, after: str | None, timeout: float | None) -> Program[tuple[list[Element], str | None]]:
+        """List the elements of a hash or a set: a page, and where the next one begins."""
+        path = _path("/elements", {"key": key, "after": after, "limit": 1000, "values": "base64"})
+
+        def parse(body: Mapping[str, Any]) -> tuple[list[Element], str | None]:
+            return [_json.element(element) for element in body["elements"]], body["next"]
 
         return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
 

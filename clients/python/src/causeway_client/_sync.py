@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
     from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
-    from causeway_client._values import Deleted, Event, Item, Siblings, Value, Written
+    from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
 class Client:
@@ -273,6 +273,18 @@ class Session:
         after: str | None = None
         while True:
             page, after = self._run(self._core.conflicts(prefix, after, timeout))
+            yield from page
+            if after is None:
+                return
+
+    def elements(self, key: str, *, timeout: float | None = None) -> Iterator[Element]:
+        """List the fields of a hash or the members of a set; nothing if the key has no value.
+
+        Each page is as of one instant. Of a hash and a set that were written concurrently, it lists the newer.
+        """
+        after: str | None = None
+        while True:
+            page, after = self._run(self._core.elements(key, after, timeout))
             yield from page
             if after is None:
                 return

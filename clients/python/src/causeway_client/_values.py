@@ -25,7 +25,8 @@ class Sibling(Generic[Value]):
     `dot` is the name of the write that made it, `node` where that was accepted, and `written_at` when, by that
     node's clock. `arrival` is the place in the order in which values reached the node that was asked.
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
-    A `map` is a hash of the Redis protocol, in MessagePack; only a read of bytes returns it.
+    A `map` is a hash of the Redis protocol, and a `set` a set, in MessagePack; only a read of bytes returns them. One
+    that is `too_large` has an empty value: read it with `elements`.
     """
 
     value: Value
@@ -36,6 +37,8 @@ class Sibling(Generic[Value]):
     expires_at: datetime | None = None
     counter: bool = False
     map: bool = False
+    set: bool = False
+    too_large: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +83,7 @@ class Siblings(Sequence[Sibling[Value]], Generic[Value]):
 class Item:
     """A key in a listing, with the newest of its `siblings`.
 
-    A value that is not text is in `binary`, and `value` is `None`. `expires_at` and `counter` are as in `Sibling`.
+    A value that is not text is in `binary`, and `value` is `None`. The other fields are as in `Sibling`.
     """
 
     key: str
@@ -89,11 +92,22 @@ class Item:
     binary: bytes | None = None
     expires_at: datetime | None = None
     counter: bool = False
+    map: bool = False
+    set: bool = False
+    too_large: bool = False
 
     @property
     def data(self) -> bytes:
         """The bytes of the value, whether or not it is text."""
         return self.binary or (self.value or "").encode()
+
+
+@dataclass(frozen=True, slots=True)
+class Element:
+    """A field of a hash, or a member of a set, which has no `value`. Text is in UTF-8."""
+
+    name: bytes
+    value: bytes | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +156,8 @@ class Entry:
     `value` is `None` if the write `deleted` the key, or if the value is not text: then it is in `binary`. `replaces`
     are the dots of the siblings whose place it takes. The value of a `counter` is the node's sum after the write.
     `expires_at` is the expiry that the value was written with; a touch changes it without an event.
-    A `map` is the hash as its writer stored it: read the key to get the merge with concurrent writes.
+    A `map` or a `set` is the whole collection in MessagePack, as the node had it when it sent the event. One that is
+    `too_large` has empty bytes: read it with `elements`.
     """
 
     key: str
@@ -152,6 +167,8 @@ class Entry:
     expires_at: datetime | None = None
     counter: bool = False
     map: bool = False
+    set: bool = False
+    too_large: bool = False
 
     @property
     def data(self) -> bytes | None:

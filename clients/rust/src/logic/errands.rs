@@ -361,6 +361,7 @@ pub(crate) struct Fetch<T> {
 /// One page of a list, and the position of the next page.
 #[derive(Deserialize)]
 pub(crate) struct Page<T> {
+    #[serde(alias = "elements")]
     pub(crate) keys: Vec<T>,
     pub(crate) next: Option<String>,
 }
@@ -377,7 +378,7 @@ pub(crate) struct DeletedBatch {
 }
 
 impl<T> Fetch<Page<T>> {
-    pub(crate) fn page(path: &'static str, limit: u32, prefix: &str, after: Option<&str>) -> Self {
+    pub(crate) fn page(path: &str, limit: u32, prefix: &str, after: Option<&str>) -> Self {
         let prefix = Some(("prefix", prefix.to_owned())).filter(|(_, prefix)| !prefix.is_empty());
         let after = after.map(|after| ("after", after.to_owned()));
         let path = with_query(path, prefix.into_iter().chain(after).chain([("limit", limit.to_string())]));

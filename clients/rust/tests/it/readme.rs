@@ -60,6 +60,13 @@ async fn readme_code_runs() -> Result<(), Box<dyn StdError>> {
     }
     assert_eq!(session.delete_prefix("user/7/").await?.keys, 3);
 
+    {
+        let mut elements = session.elements("user/7/profile");
+        while let Some(element) = elements.try_next().await? {
+            println!("{:?} {:?}", element.name_text(), element.value_text()); // a member of a set has no value
+        }
+    }
+
     if let Err(Error::OutcomeUnknown(lost)) = session.set("order/7", "shipped").await {
         session.write(lost.values, WriteOptions::new().idempotency_key(lost.idempotency_key)).await?;
     }

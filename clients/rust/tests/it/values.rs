@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use causeway_client::{Acks, Client, Error, Event, Item, ProblemKind, Values, WriteOptions};
+use causeway_client::{Acks, Client, Element, Error, Event, Item, ProblemKind, Values, WriteOptions};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -59,6 +59,30 @@ async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
     assert_eq!((change.entries[0].bytes(), change.entries[0].map), (Some(MAP), true));
     let merged = session.update("h", |_| "text".to_owned()).await;
     assert!(matches!(merged, Err(Error::SiblingsLeftOut { left_out: 1, .. })), "{merged:?}");
+}
+
+#[tokio::test]
+async fn elements_of_several_pages_are_listed() {
+    let cluster = Cluster::connected().await;
+    let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
+    let mut session = client.session();
+    let members: Vec<_> = (0..1_050).map(|member| format!("{member:04}")).collect();
+    let commands = format!("HSET h&1 f v \"\\xff\" \"\\xfe\"\r\nSADD s {}\r\n", members.join(" "));
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    redis.write_all(commands.as_bytes()).await.unwrap();
+    let set = until("the set is written", async || session.read_bytes("s").await.unwrap().siblings.pop()).await;
+    assert_eq!((set.set, set.map, set.too_large), (true, false, false));
+
+    let listed: Vec<Element> = session.elements("s").try_collect().await.unwrap();
+    assert_eq!(listed.iter().filter_map(Element::name_text).collect::<Vec<_>>(), members);
+    assert!(listed.iter().all(|member| member.value.is_none()));
+    let fields: Vec<Element> = session.elements("h&1").try_collect().await.unwrap();
+    let [text, bytes] = &fields[..] else { panic!("{fields:?}") };
+    assert_eq!((text.name_text(), text.value_text()), (Some("f"), Some("v")));
+    assert_eq!((&bytes.name[..], bytes.value.as_deref()), (&b"\xff"[..], Some(&b"\xfe"[..])));
+    assert_eq!(session.elements("none").try_next().await.unwrap(), None);
+    let refusal = session.elements("connected").try_next().await.unwrap_err();
+    assert_eq!(refusal.kind(), Some(ProblemKind::NotACollection));
 }
 
 #[tokio::test]

@@ -1,0 +1,62 @@
+"""Hashes and sets, which Redis clients write."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from typing import TYPE_CHECKING
+
+import pytest
+
+from causeway_client import AsyncClient, Client, Element, NotACollection
+from nodes import PATIENCE_SECONDS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from nodes import Cluster
+
+
+@pytest.fixture
+def client(shared: Cluster) -> Iterator[Client]:
+    with Client(shared.urls[0], timeout=60, attempt_timeout=30, wait=30) as client:
+        yield client
+
+
+def redis(cluster: Cluster, command: str, key: str, *arguments: bytes) -> None:
+    """Run a command whose reply is a number at the first node."""
+    words = [command.encode(), key.encode(), *arguments]
+    with socket.create_connection(("127.0.0.1", cluster.nodes[0].redis_port), PATIENCE_SECONDS) as connection:
+        connection.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words))
+        assert connection.recv(1) == b":"
+
+
+def test_fields_are_any_bytes(shared: Cluster, client: Client, key: str) -> None:
+    session = client.session()
+    assert list(session.elements(key)) == []
+    redis(shared, "HSET", key, b"empty", b"", b"\xff", b"\xfe")
+    assert list(session.elements(key)) == [Element(b"empty", b""), Element(b"\xff", b"\xfe")]
+    assert [(item.map, item.set) for item in session.items(key)] == [(True, False)]
+    session.set({key: "text"})
+    with pytest.raises(NotACollection):
+        list(session.elements(key))
+
+
+def test_members_of_several_pages_are_listed(shared: Cluster, client: Client, key: str) -> None:
+    members = [b"%04d" % member for member in range(1_050)]
+    redis(shared, "SADD", key, *members)
+
+    async def listed() -> list[Element]:
+        async with AsyncClient(shared.urls[0], timeout=60, attempt_timeout=30) as other:
+            return [element async for element in other.session().elements(key)]
+
+    assert list(client.session().elements(key)) == asyncio.run(listed()) == [Element(member) for member in members]
+    assert client.session().read_bytes(key)[0].set
+
+
+def test_watch_does_not_take_a_large_set_for_a_delete(shared: Cluster, client: Client, key: str) -> None:
+    with client.watch(key=key) as watch:
+        assert next(watch).kind == "start"
+        redis(shared, "SADD", key, b"a" * 600_000, b"b" * 600_000)
+        (entry,) = next(watch).entries
+    assert (entry.set, entry.too_large, entry.deleted, entry.data) == (True, True, False, b"")
