@@ -1,13 +1,18 @@
 //! `causeway get`: prints the value of a key.
 
-use causeway_client::{BinarySibling, BinarySiblings, RawRequest};
+use causeway_client::{BinarySiblings, Element, RawRequest, RawResponse};
 use clap::Args;
+use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
 use super::failure::{CommandError, EMPTY_KEY};
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
 use super::session::SavedSession;
+use super::value::PrintedValue;
+
+/// How many elements a page has: the most that a node allows.
+const PAGE: &str = "1000";
 
 /// The arguments of `causeway get`.
 #[derive(Clone, Debug, Args)]
@@ -26,10 +31,19 @@ pub struct GetArgs {
     /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
     #[arg(long, requires = "json", conflicts_with_all = ["all", "newest"])]
     base64: bool,
+    /// Prints a hash or a set in MessagePack, not one element per line
+    #[arg(long, conflicts_with_all = ["all", "json"])]
+    raw: bool,
     #[command(flatten)]
     session: SavedSession,
     #[command(flatten)]
     nodes: NodeAddresses,
+}
+
+#[derive(Deserialize)]
+struct ElementsAnswer {
+    elements: Vec<Element>,
+    next: Option<String>,
 }
 
 pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
@@ -49,13 +63,16 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
         get.session.save(&answer)?;
         return Err(CommandError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
     }
-    get.session.accept(&answer)?;
-    if get.all {
-        return table(parse(&answer)?);
-    }
-    output::bytes(answer.body())?;
-    if get.json || (output::is_terminal() && answer.body().last() != Some(&b'\n')) {
-        output::bytes(b"\n")?;
+    let is_listed = !get.raw && is_collection(&answer) && elements(get, &client.only(&answer.node)).await?;
+    if !is_listed {
+        get.session.accept(&answer)?;
+        if get.all {
+            return table(parse(&answer)?);
+        }
+        output::bytes(answer.body())?;
+        if get.json || (output::is_terminal() && answer.body().last() != Some(&b'\n')) {
+            output::bytes(b"\n")?;
+        }
     }
     if let Some(expiry) = answer.header("causeway-expires") {
         output::progress(format_args!("the value expires at {expiry}"));
@@ -69,11 +86,41 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
     Ok(())
 }
 
+fn is_collection(answer: &RawResponse) -> bool {
+    answer.header("content-type") == Some("application/msgpack")
+        || answer.problem().is_some_and(|problem| problem.problem_type == "/problems/collection-too-large")
+}
+
+/// Prints one line for each element, page by page. Returns `false` if the node is too old to list elements.
+async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CommandError> {
+    let request = get.session.apply(RawRequest::get("/elements").query("key", &*get.key).query("limit", PAGE))?;
+    let mut after: Option<String> = None;
+    loop {
+        let answer = client.send(&request.clone().query("after", after.as_deref())).await?;
+        if after.is_none() && answer.status() == 404 {
+            return Ok(false);
+        }
+        get.session.accept(&answer)?;
+        let page: ElementsAnswer = parse(&answer)?;
+        output::bytes(page.elements.iter().map(line_of).collect::<String>().as_bytes())?;
+        after = page.next;
+        if after.is_none() {
+            return Ok(true);
+        }
+    }
+}
+
+/// A tab separates name and value. Neither contains one, because control characters are escaped.
+fn line_of(element: &Element) -> String {
+    let value = element.value.as_deref().map(|value| format!("\t{}", output::escaped_bytes(value)));
+    format!("{}{}\n", output::escaped_bytes(&element.name), value.unwrap_or_default())
+}
+
 fn table(answer: BinarySiblings) -> Result<(), CommandError> {
     let mut table = Table::new(&["WRITTEN AT", "DOT", "ARRIVAL", "EXPIRES AT", "KIND", "VALUE"]);
-    for BinarySibling { value, dot, written_at, arrival, counter, expires_at, .. } in answer.siblings {
-        let write = vec![output::time(written_at).into(), dot.into(), arrival.to_string().into()];
-        table.row([write, output::value_cells(&value, counter, expires_at)].concat());
+    for sibling in &answer.siblings {
+        let write = [output::time(sibling.written_at), sibling.dot.clone(), sibling.arrival.to_string()];
+        table.row([write.map(Into::into).to_vec(), PrintedValue::of_sibling(sibling).cells()].concat());
     }
     output::line(table)?;
     if answer.left_out > 0 {

@@ -1,6 +1,6 @@
 //! `causeway keys` and `causeway conflicts`: lists all keys, or those with several values.
 
-use causeway_client::{BinarySibling, BinarySiblings, Item, RawRequest};
+use causeway_client::{BinarySiblings, Item, RawRequest};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,6 +9,7 @@ use super::client::{NodeClient, check_status, parse};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
+use super::value::PrintedValue;
 
 /// How many keys a page has: the most that a node allows.
 const PAGE: &str = "1000";
@@ -70,7 +71,7 @@ fn show_items(page: &[Value]) -> Result<(), CommandError> {
     for item in page {
         let item = Item::deserialize(item).map_err(CommandError::bad_json)?;
         let key = vec![output::shown(&item.key).into(), item.siblings.to_string().into()];
-        table.row([key, output::value_cells(&item.value, item.counter, item.expires_at)].concat());
+        table.row([key, PrintedValue::of_item(&item).cells()].concat());
     }
     output::line(table)
 }
@@ -80,9 +81,9 @@ fn show_conflicts(page: &[Value]) -> Result<(), CommandError> {
     for conflict in page {
         let conflict = BinarySiblings::deserialize(conflict).map_err(CommandError::bad_json)?;
         let key = output::shown(&conflict.key);
-        for BinarySibling { value, dot, written_at, counter, expires_at, .. } in conflict.siblings {
-            let write = vec![key.clone().into(), output::time(written_at).into(), dot.into()];
-            table.row([write, output::value_cells(&value, counter, expires_at)].concat());
+        for sibling in &conflict.siblings {
+            let write = vec![key.clone().into(), output::time(sibling.written_at).into(), sibling.dot.as_str().into()];
+            table.row([write, PrintedValue::of_sibling(sibling).cells()].concat());
         }
         if conflict.left_out > 0 {
             output::note(format_args!("{} more siblings of '{key}' did not fit into the answer", conflict.left_out));

@@ -25,6 +25,7 @@ mod set;
 mod status;
 mod token;
 mod touch;
+mod value;
 mod verify;
 mod watch;
 mod write;

@@ -72,15 +72,9 @@ pub(super) fn shown_bytes(value: &[u8]) -> String {
     }
 }
 
-/// Returns the kind of a value, unless it is plain text.
-pub(super) fn kind(value: &[u8], is_counter: bool) -> Option<&'static str> {
-    if is_counter { Some("counter") } else { str::from_utf8(value).is_err().then_some("bytes") }
-}
-
-/// Returns the cells for the columns `EXPIRES AT`, `KIND` and `VALUE`.
-pub(super) fn value_cells(value: &[u8], is_counter: bool, expires_at: Option<SystemTime>) -> Vec<Cell> {
-    let expiry = expires_at.map_or("never".to_owned(), time);
-    vec![expiry.into(), kind(value, is_counter).unwrap_or("text").into(), shown_bytes(value).into()]
+/// Like [`shown_bytes`], but nothing is cut.
+pub(super) fn escaped_bytes(value: &[u8]) -> String {
+    str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), escaped)
 }
 
 pub(super) fn time(time: SystemTime) -> String {

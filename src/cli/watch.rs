@@ -9,6 +9,7 @@ use super::client::{EVENTS, NodeClient};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output;
+use super::value::PrintedValue;
 
 /// The arguments of `causeway watch`.
 #[derive(Clone, Debug, Args)]
@@ -96,10 +97,10 @@ fn lines(Change { dot, written_at, entries, .. }: &Change) -> String {
 /// Returns the change of one key. Kind and expiry stand before the `=`, where no value can imitate them.
 fn describe(entry: &Entry) -> String {
     let key = output::shown(&entry.key);
-    let Some(value) = entry.bytes() else { return format!("{key} deleted") };
-    let kind = output::kind(value, entry.counter).map(|kind| format!(" ({kind})")).unwrap_or_default();
+    let Some(value) = PrintedValue::of_entry(entry) else { return format!("{key} deleted") };
+    let kind = value.kind().map(|kind| format!(" ({kind})")).unwrap_or_default();
     let expiry = entry.expires_at.map(|at| format!(" (expires {})", output::time(at))).unwrap_or_default();
-    format!("{key}{kind}{expiry} = {}", output::shown_bytes(value))
+    format!("{key}{kind}{expiry} = {}", value.preview())
 }
 
 fn parsed<'a, T: Deserialize<'a>>(data: &'a str) -> Result<T, CommandError> {

@@ -1,6 +1,7 @@
 //! The commands for people: what they print, where, and their exit codes.
 
 mod backup;
+mod collections;
 mod follow;
 mod secret;
 mod values;

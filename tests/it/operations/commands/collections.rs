@@ -1,0 +1,38 @@
+//! Commands with hashes and sets.
+
+use super::ask;
+use super::follow::{Following, rows};
+use crate::redis::client::Client;
+use crate::redis::cluster;
+use crate::support::process::causeway;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_print_elements() {
+    let (cluster, ports) = cluster(&[]).await;
+    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
+    client.call(&format!("HSET h a x\ty b {}; SADD s m n", r#""\xff\x00\r\n""#));
+    assert_eq!(ask(port, &["get", "h"]).printed(), "a\tx\\ty\nb\t\\xff\\x00\\r\\n\n");
+    assert_eq!(ask(port, &["get", "s"]).printed(), "m\nn\n");
+    let raw = causeway().args(["get", "s", "--raw", "--node", &port.to_string()]).output().unwrap();
+    assert_eq!(raw.stdout, b"\x92\xa1m\xa1n");
+
+    let listed = rows(&ask(port, &["keys", "--values"]).printed(), "KEY");
+    assert_eq!(listed, [["h", "1", "never", "hash", r"a=x\ty, b=\xff\x00\r\n"], ["s", "1", "never", "set", "m, n"]]);
+    let watch = Following::start(port, &["watch", "--key", "s", "--after", "0"]);
+    watch.until(|lines| lines.iter().any(|line| line.ends_with("s (set) = m, n"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn get_prints_a_collection_of_any_size() {
+    let (cluster, ports) = cluster(&[]).await;
+    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
+    cluster.cut_off(0);
+    let value = "v".repeat(1_000_000);
+    for field in 0..9 {
+        client.call(&format!("HSET large {field} {value}"));
+    }
+    let expected: String = (0..9).map(|field| format!("{field}\t{value}\n")).collect();
+    assert!(ask(port, &["get", "large"]).printed() == expected);
+    assert!(ask(port, &["get", "large", "--raw"]).failed(3).contains("page by page"));
+    assert!(ask(port, &["keys", "--values"]).printed().contains("too large"));
+}
