@@ -50,6 +50,7 @@ const ASSETS: &[Asset] = assets! {
     "/console/cluster.js" is "cluster.js" as JAVASCRIPT,
     "/console/conflicts.js" is "conflicts.js" as JAVASCRIPT,
     "/console/dom.js" is "dom.js" as JAVASCRIPT,
+    "/console/elements.js" is "elements.js" as JAVASCRIPT,
     "/console/feed.js" is "feed.js" as JAVASCRIPT,
     "/console/graph.js" is "graph.js" as JAVASCRIPT,
     "/console/keys.js" is "keys.js" as JAVASCRIPT,

@@ -97,6 +97,7 @@ export const latency = () => fetchJson("/latency");
 export const pending = (peer) => fetchJson(path("/pending", { peer }));
 export const receipt = (dot) => fetchJson(`/writes/${encodeURIComponent(dot)}`);
 export const keys = (parameters) => fetchJson(path("/keys", parameters));
+export const elements = (parameters) => fetchJson(path("/elements", parameters));
 export const watchPath = (parameters) => path("/watch", parameters);
 
 /** Refuses invalid UTF-8, and keeps a byte order mark. */
@@ -113,7 +114,7 @@ function textOf(base64) {
 
 /** Gives each sibling of a key its `value`: the text, or null if its bytes are not text. */
 function decoded(found) {
-  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: sibling.map ? null : textOf(sibling.base64) })) };
+  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: sibling.map || sibling.set ? null : textOf(sibling.base64) })) };
 }
 
 export async function conflicts(parameters) {

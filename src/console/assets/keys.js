@@ -2,7 +2,8 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
-import { content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { Elements } from "./elements.js";
+import { collectionType, content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 100;
@@ -18,6 +19,8 @@ export class Keys {
   #requestCount = 0;
   #key = null;
   #held = null;
+  /** The pages of the key's hash and set, by type. */
+  #elements = new Map();
   #error = null;
   /** The error of the last write. A successful read does not clear it. */
   #writeError = null;
@@ -61,6 +64,7 @@ export class Keys {
     if (!sameKey) {
       Object.assign(this.#field, { value: "" });
       this.#held = null;
+      this.#elements.clear();
       this.#writeError = null;
       this.#confirming = false;
     }
@@ -130,10 +134,18 @@ export class Keys {
         if (untouched) this.#field.value = this.#shownValue();
       }
       this.#error = null;
+      if (!this.#changed) this.#loadElements();
     } catch (error) {
       this.#error = error;
     }
     this.#drawOne();
+  }
+
+  #loadElements() {
+    const types = this.#held.siblings.map(collectionType).filter(Boolean);
+    const elementsOf = (type) => this.#elements.get(type) ?? new Elements(this.#key, type, () => this.#drawOne());
+    this.#elements = new Map(types.map((type) => [type, elementsOf(type)]));
+    for (const elements of this.#elements.values()) elements.load();
   }
 
   /** Returns the first value with normalized line endings, as a textarea holds it. */
@@ -151,7 +163,7 @@ export class Keys {
       event.preventDefault();
       // The field starts empty for bytes, so a save without an edit would erase them.
       if (held.siblings[0]?.value === null && this.#field.value === "") {
-        this.#writeError = new Error("Nothing was saved. Type the text that replaces the bytes, or delete the key.");
+        this.#writeError = new Error("Nothing was saved. Type the text that replaces the value, or delete the key.");
         this.#drawOne();
       } else this.#write(this.#field.value, lastExpiry(held.siblings));
     };
@@ -175,7 +187,10 @@ export class Keys {
     const several = held.siblings.length > 1
       ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. Saving replaces all of them.`)
       : null;
-    return [several, held.siblings.map((sibling) => h("div", { class: "held", "data-key": sibling.dot }, content(sibling), metadata(sibling)))];
+    return [several, held.siblings.map((sibling) => {
+      const type = collectionType(sibling);
+      return h("div", { class: "held", "data-key": type ?? sibling.dot }, this.#elements.get(type)?.view() ?? content(sibling), metadata(sibling));
+    })];
   }
 
   /** Returns the delete button or its confirmation. "Keep" gets the focus, so a double key press deletes nothing. */
@@ -226,7 +241,7 @@ function consequences({ siblings, left_out }) {
   const expiry = lastExpiry(siblings);
   return [
     left_out ? notice(`${count(left_out, "more value")} did not fit on this page. Saving replaces all values.`) : null,
-    siblings.some(({ value }) => value === null) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
+    siblings.some((sibling) => sibling.value === null && !collectionType(sibling)) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
     kindNotices(siblings, "Saving"),
     expiry ? notice("Saving keeps the expiry: ", countdown(expiry), ".")
       : siblings.some(({ expires_at }) => expires_at) ? notice("One of the values never expires, so the saved value won't either.") : null,

@@ -1,4 +1,4 @@
-// Shows values of every kind (text, other bytes, counters, maps) and their expiries.
+// Shows values of every kind (text, other bytes, counters, hashes, sets) and their expiries.
 
 import * as clock from "./clock.js";
 import { h, text, writeLink } from "./dom.js";
@@ -7,13 +7,33 @@ import { count, duration, nodeName, when } from "./words.js";
 /** How many bytes of a value that is not text are shown. */
 const PREVIEW_BYTES = 16;
 
+/** Returns "hash" or "set" for a sibling or a change that is one, otherwise null. */
+export function collectionType({ map, set }) {
+  return map ? "hash" : set ? "set" : null;
+}
+
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */
-export function content({ value, base64, counter, map }) {
-  if (value !== null) return [text(value), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
+export function content(shown) {
+  const { value, base64, counter, too_large } = shown;
+  const type = collectionType(shown);
+  if (type) return h("i", { class: "muted" }, too_large ? `a large ${type}` : `a ${type} of ${count(elementCount(base64), shown.map ? "field" : "member")}`);
+  return [textOrBytes(value, base64), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
+}
+
+/** Shows `value` if it is text, otherwise the first bytes of `base64`. */
+export function textOrBytes(value, base64) {
+  if (typeof value === "string") return text(value);
   const bytes = atob(base64);
   const hex = [...bytes.slice(0, PREVIEW_BYTES)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
-  return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, ${map ? "a map (Redis hash) in MessagePack" : "not text"}: `),
+  return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, not text: `),
     h("code", {}, hex.join(" "), bytes.length > PREVIEW_BYTES ? " …" : null)];
+}
+
+/** Reads the length of a map or an array from its MessagePack: 4 bits of the first byte, or the next 2 or 4 bytes. */
+function elementCount(base64) {
+  const [marker, ...rest] = [...atob(base64.slice(0, 8))].map((byte) => byte.charCodeAt(0));
+  if (marker < 0xa0) return marker & 0x0f;
+  return rest.slice(0, marker === 0xdc || marker === 0xde ? 2 : 4).reduce((sum, byte) => sum * 256 + byte);
 }
 
 /** Shows where and when a sibling was written, and when it expires. */
@@ -53,9 +73,9 @@ export function ttlUntil(iso) {
   return ms / 1000;
 }
 
-/** Returns a text that changes whenever the values change. A counter's sum and a merged map can change under the same dot. */
+/** Returns a text that changes whenever the values change. A counter's sum and a collection can change under the same dot. */
 export function version(siblings) {
-  return siblings.map(({ dot, counter, map, base64 }) => (counter || map ? `${dot}=${base64}` : dot)).join(" ");
+  return siblings.map(({ dot, counter, map, set, base64 }) => (counter || map || set ? `${dot}=${base64}` : dot)).join(" ");
 }
 
 /** Returns `shown` with the expiries of `current`: a touch renews a value while the user edits its key. */
@@ -63,12 +83,13 @@ export function withExpiries(shown, current) {
   return shown.map((sibling) => ({ ...sibling, expires_at: (current.find(({ dot }) => dot === sibling.dot) ?? sibling).expires_at }));
 }
 
-/** Warns that a write turns a counter or a map into a plain value. */
+/** Warns that a write turns a counter, a hash or a set into a plain value. */
 export function kindNotices(siblings, action) {
   const consequences = {
-    counter: "Even its sum becomes plain text, and adds are refused until the key is deleted.",
-    map: "Even its own bytes become a plain value, and hash commands are refused until the key is deleted.",
+    counter: "counter. Even its sum becomes plain text, and adds are refused",
+    map: "hash. The key becomes a plain value, and hash commands are refused",
+    set: "set. The key becomes a plain value, and set commands are refused",
   };
   return Object.entries(consequences).filter(([kind]) => siblings.some((sibling) => sibling[kind]))
-    .map(([kind, consequence]) => h("p", { class: "notice" }, `${action} replaces the ${kind}. ${consequence}`));
+    .map(([, consequence]) => h("p", { class: "notice" }, `${action} replaces the ${consequence} until the key is deleted.`));
 }

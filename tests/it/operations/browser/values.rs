@@ -1,4 +1,4 @@
-//! Bytes, counters, maps and expiries in every view, and wrong clocks.
+//! Bytes, counters, collections and expiries in every view, and wrong clocks.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -61,15 +61,29 @@ async fn settling_keeps_bytes_and_their_expiry() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn a_map_is_labelled_and_followed() {
+async fn collections_are_paged_and_followed() {
     let browser = Browser::start().await;
     let (cluster, ports) = crate::redis::cluster(&[]).await;
-    Client::connect(ports[0]).call("HSET cart a 1");
+    Client::connect(ports[0]).call(r#"HSET cart <b>tea</b> <img> photo "\xff\x00\r\n""#);
     browser.open(&cluster.nodes[0], "/#/keys?key=cart").await;
-    browser.until(".held", "5 bytes, a map (Redis hash)").await;
-    browser.until(".notice", "Saving replaces the map.").await;
-    Client::connect(ports[1]).call("HSET cart b 2");
-    browser.until(".held", "9 bytes, a map (Redis hash)").await;
+    let hash = browser.until(".held", "a hash of 2 fields").await;
+    assert!(["<b>tea</b>", "<img>", "4 bytes, not text: ff 00 0d 0a"].iter().all(|it| hash.contains(it)), "{hash}");
+    browser.until(".notice", "Saving replaces the hash.").await;
+    Client::connect(ports[1]).call("HSET cart jam 2");
+    browser.until(".elements", "jam").await;
+    browser.picture("hash").await;
+
+    browser.open(&cluster.nodes[0], "/#/feed").await;
+    browser.until(".view", "Nothing yet").await;
+    let members: Vec<_> = (0..150).map(|member| format!("m{member:03}")).collect();
+    Client::connect(ports[0]).call(&format!("SADD tags {}", members.join(" ")));
+    browser.until(".entry", "tags = a set of 150 members").await;
+    browser.open(&cluster.nodes[0], "/#/keys?key=tags").await;
+    assert!(!browser.until(".elements", "m099").await.contains("m100"));
+    browser.click(".held button", "Next page").await;
+    assert!(!browser.until(".elements", "m149").await.contains("m099"));
+    browser.click(".held button", "Previous page").await;
+    browser.until(".elements", "m000").await;
     browser.assert_no_errors().await;
 }
 
