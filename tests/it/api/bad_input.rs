@@ -93,11 +93,12 @@ async fn bad_requests_get_documented_errors_and_change_nothing() {
 }
 
 /// Problems that no single request can cause. `api.rs` and its other modules test those that can be caused otherwise.
-const NOT_BY_INPUT: [&str; 14] = [
+const NOT_BY_INPUT: [&str; 15] = [
     "not-authenticated",
     "not-allowed",
     "too-many-siblings",
     "not-supported-yet",
+    "collection-too-large",
     "internal",
     "outcome-unknown",
     "storage-unreadable",

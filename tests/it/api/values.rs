@@ -1,5 +1,6 @@
 //! Bytes, expiries and counters. [`prefixes`] lists and deletes them by prefix.
 
+mod counters;
 mod prefixes;
 
 use reqwest::Method;

@@ -1,5 +1,8 @@
 //! The same keys and the same memory through both protocols.
 
+mod collections;
+mod watch;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 

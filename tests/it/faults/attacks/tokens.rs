@@ -67,7 +67,7 @@ async fn set(api: &Api, token: Option<&str>, values: &Value) -> Answer {
 }
 
 const ONE_OUTSIDE: &str = r#"{"values": {"cart/2": "x", "private": "x"}}"#;
-const CALLS: [(&str, &str); 22] = [
+const CALLS: [(&str, &str); 23] = [
     ("GET", "/read?key=private"),
     ("POST", "/read"),
     ("PATCH", "/set"),
@@ -77,6 +77,7 @@ const CALLS: [(&str, &str); 22] = [
     ("PUT", "/keys/private"),
     ("DELETE", "/keys/private"),
     ("GET", "/watch"),
+    ("GET", "/elements?key=private"),
     ("GET", "/conflicts"),
     ("GET", "/fingerprint"),
     ("GET", "/backup"),

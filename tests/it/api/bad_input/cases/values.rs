@@ -1,9 +1,9 @@
-//! Invalid bytes, times to live, adds, keys in paths, and prefixes.
+//! Invalid bytes, times to live, adds, keys in paths, prefixes, and pages of elements.
 
 use super::{Case, case, message, plain, set};
 
 pub(super) fn all() -> Vec<Case> {
-    [fields(), keys_in_paths(), prefixes()].into_iter().flatten().collect()
+    [fields(), keys_in_paths(), prefixes(), elements()].into_iter().flatten().collect()
 }
 
 fn fields() -> Vec<Case> {
@@ -64,5 +64,26 @@ fn prefixes() -> Vec<Case> {
         plain("a list in an unknown encoding", "GET /keys?values=hex", "", 400, "bad-parameter"),
         plain("a watch of a key and a prefix", "GET /watch?key=k&prefix=k", "", 400, "bad-parameter"),
         plain("a watch of the empty key", "GET /watch?key=", "", 400, "bad-parameter"),
+    ]
+}
+
+fn elements() -> Vec<Case> {
+    let bad = |name, parameter: &str| {
+        let request = format!("GET /elements?key=h&{parameter}");
+        plain(name, &request, "", 400, "bad-parameter").member("parameter", parameter.split('=').next().unwrap())
+    };
+    vec![
+        plain("elements without a key", "GET /elements", "", 400, "missing-key"),
+        plain("elements of the empty key", "GET /elements?key=", "", 400, "missing-key"),
+        plain("elements of a prefix", "GET /elements?key=h&prefix=h", "", 400, "unknown-parameter"),
+        plain("elements of text", "GET /elements?key=kept", "", 409, "not-a-collection").member("key", "kept"),
+        plain("a write of elements", "PUT /elements?key=h", "", 405, "method-not-allowed"),
+        bad("an unknown type of collection", "type=list").says("hash or set"),
+        bad("a page without elements", "limit=0"),
+        bad("a page with too many elements", "limit=1001"),
+        bad("elements in an unknown encoding", "values=hex"),
+        bad("a name as the cursor of elements", "after=name").says("'next'"),
+        bad("an empty cursor of elements", "after="),
+        bad("a cursor of elements that is not base64", "after=%21"),
     ]
 }

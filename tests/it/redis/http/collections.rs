@@ -1,0 +1,213 @@
+//! Hashes and sets through HTTP: whole, page by page, and as one key.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::local::document;
+use crate::redis::client::{BINARY, Client, EMPTY};
+use crate::redis::{RedisNode, cluster};
+use crate::support::api::{Api, send};
+use crate::support::tokens::{self, issue};
+
+/// Sends a `GET`, checks the answer against the OpenAPI document, and returns its JSON.
+async fn get(api: &Api, path: &str, status: u16) -> Value {
+    let answer = api.get(path).await;
+    assert_eq!(answer.status, status, "{path}: {:.300}", answer.body);
+    let header = |name: &str| answer.header(name).map(str::to_owned);
+    document().await.check("GET", path.split('?').next().unwrap(), status, header, &answer.body);
+    answer.json()
+}
+
+async fn read_many(api: &Api, query: &str, keys: Value) -> Value {
+    let request = api.request(Method::POST, &format!("/read{query}")).header("content-type", "application/json");
+    send(request.body(json!({"keys": keys}).to_string())).await.unwrap().json()
+}
+
+/// Returns the elements of each page.
+async fn pages(api: &Api, query: &str) -> Vec<Vec<Value>> {
+    let (mut pages, mut after) = (Vec::new(), String::new());
+    for _ in 0..100 {
+        let page = get(api, &format!("/elements?{query}{after}"), 200).await;
+        pages.push(page["elements"].as_array().unwrap().clone());
+        let Some(next) = page["next"].as_str() else { return pages };
+        after = format!("&after={next}");
+    }
+    panic!("the pages don't end");
+}
+
+#[tokio::test]
+async fn every_read_has_a_collection_in_msgpack() {
+    let node = RedisNode::start(&[]).await;
+    let api = &node.process.api;
+    node.client().call("HSET h f v; SADD s b a");
+    let set = api.request(Method::GET, "/read?key=s").send().await.unwrap();
+    assert_eq!(set.headers()["content-type"], "application/msgpack");
+    assert_eq!(set.bytes().await.unwrap(), b"\x92\xa1a\xa1b"[..]);
+
+    let (hash, set) = ("gaFmoXY=", "kqFhoWI=");
+    let many = read_many(api, "", json!(["h", "s"])).await;
+    assert_eq!((&many["values"], &many["base64"]), (&json!({"h": null, "s": null}), &json!({"h": hash, "s": set})));
+    let listed = json!([
+        {"key": "h", "siblings": 1, "base64": hash, "map": true},
+        {"key": "s", "siblings": 1, "base64": set, "set": true},
+    ]);
+    assert_eq!(get(api, "/keys?values=true", 200).await["keys"], listed);
+    let sibling = &get(api, "/keys/s?values=base64", 200).await["siblings"][0];
+    assert_eq!((&sibling["base64"], &sibling["set"], sibling.get("map")), (&json!(set), &json!(true), None));
+    assert_eq!(get(api, "/keys/h?resolve=all", 200).await["left_out"], 1);
+    for totals in ["/status", "/fingerprint"] {
+        assert_eq!(api.get(totals).await.json()["keys"], 2, "{totals}");
+    }
+}
+
+#[tokio::test]
+async fn elements_are_text_or_base64() {
+    let node = RedisNode::start(&[]).await;
+    let api = &node.process.api;
+    node.client().call(&format!("HSET h {EMPTY} {EMPTY} ü {BINARY} {BINARY} v; EXPIREAT h 4102444800; SADD s m"));
+    let mut page = get(api, "/elements?key=h", 200).await;
+    page.as_object_mut().unwrap().remove("context").unwrap();
+    let elements = json!([
+        {"name": "", "value": ""},
+        {"name": "ü", "base64": "/wANCg=="},
+        {"name_base64": "/wANCg==", "value": "v"},
+    ]);
+    let expires_at = "2100-01-01T00:00:00.000Z";
+    assert_eq!(page, json!({"type": "hash", "count": 3, "expires_at": expires_at, "elements": elements, "next": null}));
+    assert_eq!(json!(pages(api, "key=h&limit=1").await.concat()), elements);
+    assert_eq!(pages(api, "key=s").await, [[json!({"name": "m"})]]);
+    assert_eq!(pages(api, "key=s&values=base64").await, [[json!({"name_base64": "bQ=="})]]);
+
+    let none = get(api, "/elements?key=none", 200).await;
+    assert_eq!((&none["type"], &none["count"], &none["elements"]), (&Value::Null, &json!(0), &json!([])));
+    assert_eq!(get(api, "/elements?key=s&type=hash", 409).await["type"], "/problems/not-a-collection");
+}
+
+#[tokio::test]
+async fn pages_have_each_element_once_while_others_change() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    let long = "x".repeat(50_000);
+    let mut members: Vec<_> = (0..250).map(|at| format!("{}{at:03}", if at % 50 == 0 { &long } else { "" })).collect();
+    client.call(&format!("SADD s {}; SADD s2 other", members.join(" ")));
+    let all = pages(api, "key=s").await;
+    assert_eq!(all.iter().map(Vec::len).collect::<Vec<_>>(), [100, 100, 50]);
+    let mut names: Vec<_> = pages(api, "key=s&limit=3").await.concat().iter().map(|it| it["name"].clone()).collect();
+    names.sort_by_key(Value::to_string);
+    members.sort();
+    assert!(names == members, "{} names", names.len());
+
+    let first = get(api, "/elements?key=s&limit=2", 200).await;
+    client.call("SREM s 001 002 003; SADD s 000");
+    let next = format!("/elements?key=s&limit=1&after={}", first["next"].as_str().unwrap());
+    assert_eq!(get(api, &next, 200).await["elements"], json!([{"name": "004"}]));
+    assert_eq!(get(api, &format!("{next}&type=hash"), 400).await["parameter"], "after");
+    client.call("DEL s");
+    assert_eq!(get(api, &next, 200).await["next"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_collection_over_the_limit_is_read_only_in_pages() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    for field in 0..9 {
+        client.call(&format!("HSET large {field} {}", "v".repeat(1_000_000)));
+    }
+    client.call("SET a 1; HSET small f v");
+    for refusal in [get(api, "/keys/large", 409).await, read_many(api, "", json!(["a", "large"])).await] {
+        assert_eq!((&refusal["type"], &refusal["key"]), (&json!("/problems/collection-too-large"), &json!("large")));
+        assert!(refusal["detail"].as_str().unwrap().contains("GET /elements"), "{refusal}");
+    }
+    let listed = get(api, "/keys?values=true", 200).await;
+    let marked = json!({"key": "large", "siblings": 1, "base64": "", "map": true, "too_large": true});
+    assert_eq!((&listed["keys"][1], &listed["next"]), (&marked, &json!("large")));
+    assert_eq!(get(api, "/keys?values=true&after=large", 200).await["keys"][0]["base64"], "gaFmoXY=");
+    assert_eq!(get(api, "/keys/large?values=base64", 200).await["siblings"][0]["too_large"], true);
+    assert_eq!(pages(api, "key=large").await.iter().map(Vec::len).collect::<Vec<_>>(), [8, 1]);
+}
+
+#[tokio::test]
+async fn http_touches_replaces_and_deletes_a_collection() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    client.call("HSET c/h a 1 b 2; SADD c/s x; SADD c/t y");
+    assert_eq!(api.write(json!({"touch": ["c/h"], "ttl": 9_000})).await.json()["missing"], json!([]));
+    assert!((8_000..=9_000).contains(&client.call("TTL c/h").as_i64().unwrap()));
+    let added = send(api.patch_body("", &json!({"add": {"c/s": 1}}))).await.unwrap();
+    assert_eq!(added.json()["type"], "/problems/not-a-counter");
+
+    let seen = api.get("/keys").await.header("causal-context").unwrap().to_owned();
+    client.call("HSET c/h c 3");
+    send(api.request(Method::DELETE, "/keys/c/h").header("causal-context", seen)).await.unwrap();
+    assert_eq!(client.call("HGETALL c/h"), json!(["c", "3"]), "a delete takes only the fields in its context");
+    api.set("c/s", "text").await;
+    assert_eq!(client.call("GET c/s"), "text");
+
+    let delete = async || send(api.request(Method::DELETE, "/keys?prefix=c/")).await.unwrap().json();
+    assert_eq!(delete().await["deleted"], 3);
+    assert_eq!(delete().await["dot"], Value::Null);
+    client.expect("DBSIZE; SADD c/s z; SMEMBERS c/s", json!([0, 1, ["z"]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_collections_are_one_value_for_each_type() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut first, mut second, _] = ports.map(Client::connect);
+    first.call("SADD emptied x y");
+    cluster.until_converged().await;
+    cluster.cut_off(0);
+    first.call("HSET merged a 1; SADD mixed x; SREM emptied x");
+    second.call("HSET merged b 2; HSET mixed f v; SREM emptied y");
+    cluster.heal();
+    cluster.until_converged().await;
+    for api in [cluster.api(0), cluster.api(2)] {
+        let keys = json!([{"key": "merged", "siblings": 1}, {"key": "mixed", "siblings": 2}]);
+        assert_eq!(get(api, "/keys", 200).await["keys"], keys);
+        assert_eq!(api.read("emptied").await, None);
+        assert_eq!(get(api, "/elements?key=merged", 200).await["count"], 2);
+        let conflicts = get(api, "/conflicts?values=base64", 200).await;
+        let [conflict] = &conflicts["keys"].as_array().unwrap()[..] else { panic!("{conflicts}") };
+        let mut values: Vec<_> =
+            conflict["siblings"].as_array().unwrap().iter().map(|it| it["base64"].clone()).collect();
+        values.sort_by_key(Value::to_string);
+        assert_eq!(values, ["gaFmoXY=", "kaF4"]);
+        assert_eq!(get(api, "/elements?key=mixed", 200).await["type"], "hash");
+        assert_eq!(pages(api, "key=mixed&type=set").await, [[json!({"name": "x"})]]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_waits_for_its_context() {
+    let (cluster, ports) = cluster(&[]).await;
+    cluster.cut_off(0);
+    Client::connect(ports[0]).call("SADD s x");
+    let written = get(cluster.api(0), "/elements?key=s", 200).await;
+    let read = async |wait: &str| {
+        let request = cluster.api(1).request(Method::GET, "/elements?key=s").header("prefer", wait);
+        send(request.header("causal-context", written["context"].as_str().unwrap())).await.unwrap().json()
+    };
+    assert_eq!(read("wait=0").await["type"], "/problems/context-not-reached");
+    cluster.heal();
+    assert_eq!(read("wait=30").await["elements"], written["elements"]);
+}
+
+#[tokio::test]
+async fn elements_need_a_token_that_reads_the_key() {
+    let reader = issue(&["reader", "--scope", "read", "--prefix", "cart/"]);
+    let (writer, file) = (issue(&["writer", "--scope", "write"]), NamedTempFile::new().unwrap());
+    tokens::write(file.path(), &[&reader, &writer]);
+    let node = RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await;
+    node.client().call(&format!("AUTH {}; SADD cart/7 tea; SADD other secret", writer.token));
+    let cases = [
+        (&*reader.token, "cart/7", 200),
+        (&reader.token, "other", 403),
+        (&writer.token, "cart/7", 403),
+        ("x", "cart/7", 401),
+    ];
+    for (token, key, status) in cases {
+        let request = node.process.api.request(Method::GET, &format!("/elements?key={key}")).bearer_auth(token);
+        let answer = send(request).await.unwrap();
+        assert_eq!((answer.status, answer.json().get("elements").is_some()), (status, status == 200), "{key}");
+    }
+}

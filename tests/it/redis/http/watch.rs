@@ -1,0 +1,173 @@
+//! The events of counters, hashes and sets.
+
+use std::collections::BTreeMap;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::redis::client::Client;
+use crate::redis::{RedisNode, cluster};
+use crate::support::api::{Api, send};
+use crate::support::sse::Events;
+use crate::support::until;
+
+/// A client that keeps a copy by dots alone.
+struct Follower {
+    events: Events,
+    /// The values by key and dot.
+    copy: BTreeMap<(String, String), Value>,
+}
+
+/// Returns the kind and the bytes of a sibling or an entry.
+fn brief(value: &Value) -> Value {
+    let kind = ["counter", "map", "set"].into_iter().find(|kind| value[kind] == true);
+    json!([kind, if value["value"].is_string() { &value["value"] } else { &value["base64"] }])
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap().to_owned()
+}
+
+impl Follower {
+    async fn start(api: &Api) -> Self {
+        let events = Events::open(api.request(Method::GET, "/watch")).await.unwrap().unwrap();
+        Self { events, copy: BTreeMap::new() }
+    }
+
+    /// Applies all changes that the node has, and returns their entries.
+    async fn sync(&mut self, api: &Api) -> Vec<Value> {
+        let (last, mut entries) = (api.set("sync", "").await.json()["dot"].clone(), Vec::new());
+        while let Some(event) = self.events.next().await.unwrap() {
+            let change = event.json();
+            if change["dot"] == last {
+                return entries;
+            }
+            for entry in change["entries"].as_array().into_iter().flatten().filter(|entry| entry["key"] != "sync") {
+                for dot in entry["replaces"].as_array().unwrap() {
+                    self.copy.remove(&(text(&entry["key"]), text(dot)));
+                }
+                if !brief(entry)[1].is_null() {
+                    let dot = entry.get("dot").unwrap_or(&change["dot"]);
+                    self.copy.insert((text(&entry["key"]), text(dot)), brief(entry));
+                }
+                entries.push(entry.clone());
+            }
+        }
+        panic!("the watch ended")
+    }
+
+    /// Checks that the copy of a key equals what the node shows.
+    async fn check(&self, api: &Api, key: &str) {
+        let read = async |query: &str| {
+            let answer = api.get(&format!("/keys/{key}?{query}")).await;
+            if answer.status == 404 { Vec::new() } else { answer.json()["siblings"].as_array().unwrap().clone() }
+        };
+        let collections = read("values=base64").await.into_iter().filter(|it| it["map"] == true || it["set"] == true);
+        let mut shown: Vec<_> = read("resolve=all").await.into_iter().chain(collections).map(|it| brief(&it)).collect();
+        let mut copied: Vec<_> = self.copy.iter().filter(|((of, _), _)| of == key).map(|(_, it)| it.clone()).collect();
+        shown.sort_by_key(Value::to_string);
+        copied.sort_by_key(Value::to_string);
+        assert_eq!(copied, shown, "{key}");
+    }
+}
+
+/// Every pair of these commands runs concurrently, on each of the values before them.
+const COMMANDS: [&str; 10] = [
+    "DEL K",
+    "SET K 50",
+    "SET K text",
+    "INCR K",
+    "EXPIRE K 9000",
+    "HSET K c 3",
+    "HDEL K a",
+    "HDEL K b",
+    "SADD K z",
+    "SREM K x",
+];
+const BEFORE: [&str; 5] = ["DEL K", "SET K 5", "INCRBY K 100", "HSET K a 1 b 2; EXPIRE K 8000", "SADD K x"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_stays_right_through_concurrent_writes() {
+    let (cluster, ports) = cluster(&[]).await;
+    let (mut clients, mut followers) = (ports.map(Client::connect), Vec::new());
+    for node in 0..2 {
+        followers.push(Follower::start(cluster.api(node)).await);
+    }
+    let pairs = COMMANDS.iter().flat_map(|one| COMMANDS.map(|other| [*one, other]));
+    let cases: Vec<_> = pairs.flat_map(|[one, other]| BEFORE.map(|before| [before, one, other, "DEL K"])).collect();
+    let key = |case: &[&str; 4]| case[..3].join("/").replace([' ', ';'], "");
+    for steps in [&[(0, 1)][..], &[(1, 0), (2, 1)], &[(3, 2)]] {
+        cluster.cut_off(0);
+        for (step, node) in steps {
+            // Commands for another type are refused, which is a case like any other.
+            let commands: Vec<_> =
+                cases.iter().map(|case| case[*step].replace(" K", &format!(" {}", key(case)))).collect();
+            clients[*node].pipeline(&commands.join("; "));
+        }
+        for (node, follower) in followers.iter_mut().enumerate() {
+            follower.sync(cluster.api(node)).await;
+        }
+        cluster.heal();
+        cluster.until_converged().await;
+        for (node, follower) in followers.iter_mut().enumerate() {
+            follower.sync(cluster.api(node)).await;
+            for case in &cases {
+                follower.check(cluster.api(node), &key(case)).await;
+            }
+        }
+    }
+    assert!(followers.iter().all(|follower| follower.copy.is_empty()));
+}
+
+#[tokio::test]
+async fn a_delete_with_a_context_reports_what_it_leaves() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    let mut follower = Follower::start(api).await;
+    client.call("HSET rest a 1; HSET none a 1 b 2");
+    let seen = api.get("/keys").await.header("causal-context").unwrap().to_owned();
+    client.call("HSET rest f v; HDEL none b");
+    follower.sync(api).await;
+    send(api.patch("", &json!({"rest": null, "none": null})).header("causal-context", seen)).await.unwrap();
+    assert_eq!(follower.sync(api).await.len(), 2);
+    assert_eq!(follower.copy.into_values().collect::<Vec<_>>(), [json!(["map", "gaFmoXY="])]);
+}
+
+#[tokio::test]
+async fn an_event_shows_the_collection_as_it_is_when_it_is_sent() {
+    let node = RedisNode::start(&[]).await;
+    for command in ["SADD s a", "SADD s b", "EXPIREAT s 4102444800"] {
+        node.client().call(command);
+    }
+    let api = &node.process.api;
+    let events = Events::open(api.request(Method::GET, "/watch?after=0")).await.unwrap().unwrap();
+    let entries = Follower { events, copy: BTreeMap::new() }.sync(api).await;
+    let end = "2100-01-01T00:00:00.000Z";
+    let first =
+        json!({"key": "s", "value": null, "base64": "kqFhoWI=", "expires_at": end, "set": true, "replaces": []});
+    assert_eq!((entries.len(), &entries[0]), (2, &first));
+}
+
+#[tokio::test]
+async fn a_large_collection_is_marked_and_its_cleanup_is_silent() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    for batch in 0..5 {
+        let members: Vec<_> = (0..5_000).map(|member| format!("{batch}{member:050}")).collect();
+        client.call(&format!("SADD s {}", members.join(" ")));
+    }
+    let mut follower = Follower::start(api).await;
+    client.call("SADD s one");
+    let entry = &follower.sync(api).await[0];
+    assert_eq!((&entry["base64"], &entry["set"], &entry["too_large"]), (&json!(""), &json!(true), &json!(true)));
+
+    client.call("DEL s");
+    client.call("SET s text");
+    let ops =
+        async || api.status().await["vector"].as_object().unwrap().values().filter_map(Value::as_u64).sum::<u64>();
+    // Five batches, `SADD`, the sync, `DEL`, `SET`, and three ops for the elements.
+    until(async || (ops().await >= 12).then_some(()), async || format!("{} ops", ops().await)).await;
+    let entries: Vec<_> = follower.sync(api).await.iter().map(brief).collect();
+    assert_eq!(entries, [json!([null, null]), json!([null, "text"])]);
+    follower.check(api, "s").await;
+}
