@@ -3,9 +3,10 @@
 import sys
 
 from causeway_client import Client
-from causeway_client.api.data import delete_prefix, keys, read, read_many, set_
+from causeway_client.api.data import delete_prefix, elements, keys, read, read_many, set_
 from causeway_client.models import (
     DeletedPrefix,
+    ElementsPage,
     KeysPage,
     ManyValues,
     NoEntriesProblem,
@@ -47,6 +48,10 @@ assert added.to_dict()["values"] == {"python/n": "2"}
 cleared = delete_prefix.sync(client=first, prefix="python/")
 assert isinstance(cleared, DeletedPrefix), cleared
 assert cleared.deleted == 2
+
+page = elements.sync(client=first, key="python/none")
+assert isinstance(page, ElementsPage), page
+assert (page.type_, page.count, page.elements, page.next_) == (None, 0, [], None)
 
 refusal = set_.sync(client=first, body=write_of({}))
 assert isinstance(refusal, NoEntriesProblem), refusal

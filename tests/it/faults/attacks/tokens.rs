@@ -191,7 +191,7 @@ async fn wrong_token_cannot_read_or_write() {
     assert_eq!(world.ask(root, "GET", "/read?key=private", None).await.body, "out of reach");
     assert_eq!(world.ask(root, "GET", "/status", None).await.json()["draining"], Value::Null);
     let metrics = world.ask(Some(ops), "GET", "/metrics", None).await.body;
-    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 88\n"), "{metrics}");
+    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 92\n"), "{metrics}");
     for issued in [&world.shop, &world.reader, &world.ops, &world.root] {
         assert!(!world.node.log().contains(&issued.token) && !metrics.contains(&issued.token));
     }

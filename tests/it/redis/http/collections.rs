@@ -150,6 +150,22 @@ async fn http_touches_replaces_and_deletes_a_collection() {
     client.expect("DBSIZE; SADD c/s z; SMEMBERS c/s", json!([0, 1, ["z"]]));
 }
 
+#[tokio::test]
+async fn the_fingerprint_changes_with_elements_alone() {
+    let node = RedisNode::start(&[]).await;
+    let api = &node.process.api;
+    node.client().call("SADD s x");
+    let first = api.get("/fingerprint").await.json();
+    node.client().call("SADD s y");
+    let before = api.get("/fingerprint").await.json();
+    // The context covers `x`, but not the sibling in the record of the key.
+    let delete = api.request(Method::DELETE, "/keys/s").header("causal-context", first["context"].as_str().unwrap());
+    assert_eq!(send(delete).await.unwrap().status, 200);
+    let after = api.get("/fingerprint").await.json();
+    assert_ne!(after["fingerprint"], before["fingerprint"]);
+    assert_eq!(after["keys"], 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_collections_are_one_value_for_each_type() {
     let (cluster, ports) = cluster(&[]).await;
