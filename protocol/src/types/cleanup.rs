@@ -94,7 +94,12 @@ impl Siblings {
         let newest = values.iter().map(|value| value.newest.age()).max();
         for value in &values {
             let is_newest = Some(value.newest.age()) == newest;
-            let waits_for = values.iter().filter(|other| is_newest || other.newest.dot == value.newest.dot);
+            // Without the newest plain number, an older one would become the base of the counter.
+            let is_number = |value: &KeyValue<'_>| value.members.iter().any(|it| it.value.whole_number().is_some());
+            let is_next_base =
+                |other: &KeyValue<'_>| is_number(value) && is_number(other) && other.newest.age() < value.newest.age();
+            let waits_for =
+                values.iter().filter(|other| is_newest || other.newest.dot == value.newest.dot || is_next_base(other));
             let at = waits_for.map(|value| self.due(value)).max().unwrap_or(NEVER);
             match &value.combined {
                 Some(ShownValue::Collection(it)) => note(at, Garbage::Lives(it.kind, NEVER)),

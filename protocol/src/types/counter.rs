@@ -137,7 +137,7 @@ impl Siblings {
 }
 
 /// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
-pub(super) fn base_of(siblings: &Siblings, port: Port) -> Option<&Sibling> {
+fn base_of(siblings: &Siblings, port: Port) -> Option<&Sibling> {
     siblings.iter().find(|it| it.value.part().is_some())?;
     let numbers = siblings.iter().filter(|it| it.value.whole_number().is_some());
     numbers
@@ -150,7 +150,7 @@ pub(super) fn values(siblings: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 
     if siblings.parts().next().is_none() {
         return [None, None];
     }
-    let base = base_of(siblings, port).map(|base| base.dot);
+    let (base, continued) = (base_of(siblings, port), base_of(siblings, Port::Http).map(|base| base.dot));
     let carries_base = |it: &Sibling| {
         it.value.part().is_some_and(|part| part.base.is_some() && siblings.undone(it.dot, part).is_none())
     };
@@ -158,25 +158,38 @@ pub(super) fn values(siblings: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 
     let head = |it: &Sibling| match it.value {
         Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Lifetime::of_head(it)),
         Value::OldPart(_) if !has_base => legacy::head(it),
-        _ if Some(it.dot) != base => None,
-        // A touch changes the time of a string, which must stay in the life of its parts.
-        _ => Some(
-            siblings
-                .continuing(it.dot)
-                .map(Lifetime::of_head)
-                .max_by_key(|part| (part.since, part.written))
-                .map_or_else(|| Lifetime::of_plain(it), |part| Lifetime { expiry: it.expiry, ..part }),
-        ),
+        _ if Some(it.dot) != continued => None,
+        _ => {
+            // A wrong clock can misplace a string, which must stay in the life of its parts.
+            let own = Lifetime::of_plain(it);
+            let part = siblings.continuing(it.dot).map(Lifetime::of_head).max_by_key(|part| (part.since, part.written));
+            Some(part.map_or(own, |part| Lifetime { since: part.since, written: own.written.min(part.written), ..own }))
+        }
     };
     let old_head = |it: &Sibling| legacy::head(it).filter(|_| it.value.is_part());
-    [counter(siblings, head), has_base.then(|| counter(siblings, old_head)).flatten()]
+    let unknown = base.filter(|base| Some(base.dot) != continued);
+    [counter(siblings, head, unknown), has_base.then(|| counter(siblings, old_head, None)).flatten()]
 }
 
-fn counter(siblings: &Siblings, head: impl Fn(&Sibling) -> Option<Lifetime>) -> Option<KeyValue<'_>> {
-    let life = Lifetime::last(siblings.iter().filter_map(&head))?;
-    let members: Vec<_> = siblings.iter().filter(|it| head(it).is_some_and(|head| head.since >= life.since)).collect();
+/// `unknown` is a base that no add knew. It joins the last life of the heads as a whole, or not at all. So both ports agree
+/// on which parts are hidden.
+fn counter<'a>(
+    siblings: &'a Siblings,
+    head: impl Fn(&Sibling) -> Option<Lifetime>,
+    unknown: Option<&Sibling>,
+) -> Option<KeyValue<'a>> {
+    let own = Lifetime::last(siblings.iter().filter_map(&head))?;
+    let joined = unknown.and_then(|base| {
+        let plain = Lifetime::of_plain(base);
+        let both = Lifetime::last([own, plain].into_iter())?;
+        (both.since == own.since.min(plain.since)).then_some((base.dot, both))
+    });
+    let (base, life) = joined.unzip();
+    let is_member = |it: &&Sibling| Some(it.dot) == base || head(it).is_some_and(|head| head.since >= own.since);
+    let members: Vec<_> = siblings.iter().filter(is_member).collect();
     members.iter().find(|it| it.value.is_part())?;
-    KeyValue::new(Some(ShownValue::Counter(siblings.sum_of(members.iter().copied(), None))), members, life)
+    let sum = siblings.sum_of(members.iter().copied(), None);
+    KeyValue::new(Some(ShownValue::Counter(sum)), members, life.unwrap_or(own))
 }
 
 impl NextOp {

@@ -3,6 +3,7 @@
 
 use super::expiry::{Expiry, Removal};
 use super::lifetime::Lifetime;
+use super::records::{KeyStates, Unreadable};
 use super::siblings::{Sibling, Siblings};
 use super::value::{CollectionType, MinProtocol, ShownValue, Value};
 use super::{collection, counter, legacy};
@@ -20,7 +21,7 @@ pub struct KeySummary {
     pub has_new_forms: bool,
 }
 
-/// The two ports differ in which strings are the [base](counter::base_of) of a counter.
+/// The two ports differ in which strings are the base of a counter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
     Http,
@@ -67,6 +68,11 @@ impl<'a> KeyValue<'a> {
         let value = self.combined.or_else(|| self.newest.value.show())?;
         Some(Sibling { arrival, ..self.newest.with(value, self.life.expiry) })
     }
+}
+
+/// Returns what the Redis port shows: the newest value, and nothing if that has expired.
+pub(super) fn newest_value(values: Vec<KeyValue<'_>>, now: WallMs) -> Option<KeyValue<'_>> {
+    values.into_iter().max_by_key(|value| value.newest.age()).filter(|value| value.is_live(now))
 }
 
 impl Sibling {
@@ -119,17 +125,33 @@ impl Siblings {
             values.extend(legacy::values(self, now).into_iter().flatten());
         }
         let has_counter = values.iter().any(|value| matches!(value.combined, Some(ShownValue::Counter(_))));
-        let base = counter::base_of(self, port).filter(|_| has_counter).map(|base| base.dot);
-        let strings = self.iter().filter(|it| it.value.is_string() && Some(it.dot) != base);
-        let alone = strings.filter(|it| port == Port::Redis || !has_counter || !self.is_continued(it));
-        values.extend(alone.filter_map(|it| KeyValue::new(None, vec![it], Lifetime::of_plain(it))));
+        let combined = values.len();
+        for string in self.iter().filter(|it| it.value.is_string()) {
+            let is_base = || self.is_continued(string) || values[..combined].iter().any(|value| value.has(string));
+            if !(has_counter && is_base()) {
+                values.extend(KeyValue::new(None, vec![string], Lifetime::of_plain(string)));
+            }
+        }
         values
     }
 
-    /// Returns what the Redis port shows: the newest value, and nothing if that has expired.
-    pub(super) fn newest_value(&self, now: WallMs) -> Option<KeyValue<'_>> {
-        let newest = self.values(Port::Redis, now).into_iter().max_by_key(|value| value.newest.age());
-        newest.filter(|value| value.is_live(now))
+    /// Like [`values`](Self::values), but without collections of which only their elements tell that they are empty.
+    pub(super) fn present_values(
+        &self,
+        port: Port,
+        now: WallMs,
+        key: &str,
+        records: &dyn KeyStates,
+    ) -> Result<Vec<KeyValue<'_>>, Unreadable> {
+        let mut values = self.values(port, now);
+        for index in (0..values.len()).rev() {
+            if let Some(ShownValue::Collection(collection)) = &values[index].combined
+                && collection.is_empty(key, records)?
+            {
+                values.remove(index);
+            }
+        }
+        Ok(values)
     }
 
     /// Iterates over the values that HTTP shows.

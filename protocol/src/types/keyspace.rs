@@ -10,6 +10,7 @@ use super::collection::draft::ElementChanges;
 use super::counter::{Add, Restart};
 use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
+use super::key_state::{Port, newest_value};
 use super::records::{KeyStates, Unreadable};
 use super::siblings::Siblings;
 use super::value::{ShownValue, Value};
@@ -143,11 +144,11 @@ impl<'a> Keyspace<'a> {
             let value = only.value.show().filter(|_| only.expiry.is_live(self.now));
             return Ok(value.map(|value| Item { value, life: Life::Until(only.expiry) }));
         }
-        let Some(newest) = siblings.newest_value(self.now) else { return Ok(None) };
-        Ok(match newest.combined.or_else(|| newest.newest.value.show()) {
-            Some(ShownValue::Collection(collection)) if collection.is_empty(key, self.records)? => None,
-            value => value.map(|value| Item { value, life: Life::Until(newest.life.expiry) }),
-        })
+        let values = siblings.present_values(Port::Redis, self.now, key, self.records)?;
+        Ok(newest_value(values, self.now).and_then(|newest| {
+            let value = newest.combined.or_else(|| newest.newest.value.show())?;
+            Some(Item { value, life: Life::Until(newest.life.expiry) })
+        }))
     }
 
     /// Returns `None` if this transaction has written the key. All keys without a value have the same version.

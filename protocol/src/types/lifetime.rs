@@ -23,11 +23,12 @@ impl Lifetime {
         Self { since: head.meta().since, written: head.meta().written, expiry: head.expiry }
     }
 
-    /// For a sibling that names no times. Its expiry tells the cluster time; without one, its node's clock must do.
+    /// For a sibling that names no times. Its expiry tells the cluster time of the last write or touch that set one. Its
+    /// node's wall clock tells the rest, unless that was so far ahead that the sibling would begin after its end.
     pub(super) fn of_plain(sibling: &Sibling) -> Self {
-        let Sibling { expiry, hlc, .. } = *sibling;
-        let written = expiry.end().map_or(hlc.wall(), |end| WallMs(end.0.saturating_sub(expiry.ttl_ms)));
-        Self { since: written, written, expiry }
+        let (expiry, wall) = (sibling.expiry, sibling.hlc.wall());
+        let set = expiry.end().map_or(wall, |end| WallMs(end.0.saturating_sub(expiry.ttl_ms)));
+        Self { since: set.min(wall), written: if wall < expiry.at { set.max(wall) } else { set }, expiry }
     }
 
     /// Returns the last life of the heads.

@@ -11,7 +11,7 @@ use super::collection::write::RemovalBudget;
 use super::counter::{Add, NotACounter, Restart};
 use super::entry::{ElementEntry, Entry, Key};
 use super::expiry::{Expiry, Horizon, Ttl};
-use super::key_state::KeyValue;
+use super::key_state::{KeyValue, Port, newest_value};
 use super::legacy;
 use super::meta::Meta;
 use super::records::{KeyStates, Unreadable};
@@ -78,7 +78,7 @@ impl EntryWriter<'_> {
         Ok(Some(match change {
             Change::Set(value, life) => rewrite.overwrite(Some((value, life)))?,
             Change::Delete => rewrite.overwrite(None)?,
-            Change::Touch(ttl) => rewrite.touch(ttl),
+            Change::Touch(ttl) => rewrite.touch(ttl)?,
             Change::Add(add) if is_old => legacy::add(next, rewrite.key, siblings, add)?,
             Change::Add(add) => rewrite.add(add)?,
             Change::Restart(restart, life) if is_old => legacy::restart(next, rewrite.key, siblings, restart, life),
@@ -109,7 +109,20 @@ pub(super) struct Rewrite<'a> {
     pub(super) before: Vec<Siblings>,
 }
 
-impl Rewrite<'_> {
+impl<'a> Rewrite<'a> {
+    /// Returns what the Redis port shows.
+    fn newest_value(&self) -> Result<Option<KeyValue<'a>>, Unreadable> {
+        let values = self.siblings.present_values(Port::Redis, self.next.now, &self.key, self.records)?;
+        Ok(newest_value(values, self.next.now))
+    }
+
+    /// Returns what HTTP shows.
+    fn live_values(&self) -> Result<Vec<KeyValue<'a>>, Unreadable> {
+        let mut values = self.siblings.present_values(Port::Http, self.next.now, &self.key, self.records)?;
+        values.retain(|value| value.is_live(self.next.now));
+        Ok(values)
+    }
+
     /// Adds an element to the entry, unless it changes nothing.
     pub(super) fn push(&mut self, element: ElementEntry, before: Siblings) {
         if element.value.is_some() || !element.replaces.is_empty() {
@@ -191,31 +204,32 @@ impl Rewrite<'_> {
 
     /// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter or a collection it also
     /// writes a renewal, which holds if another node replaces these siblings meanwhile.
-    fn touch(self, ttl: Ttl) -> PreparedEntry {
-        let (siblings, now) = (self.siblings, self.next.now);
-        let values: Vec<_> = siblings.live_values(now).chain(siblings.newest_value(now)).collect();
+    fn touch(self, ttl: Ttl) -> Result<PreparedEntry, Unreadable> {
+        let (siblings, values) = (self.siblings, self.live_values()?);
         let live = siblings.iter().filter(|it| values.iter().any(|value| value.has(it)));
-        let expiry = self.next.expiry(ttl, live.clone().map(|it| it.expiry).max().unwrap_or(Expiry::UNSET));
+        // The Redis port may count an expired sibling as a head of what it shows.
+        let rivals = siblings.iter().filter(|it| siblings.has_new_forms() || values.iter().any(|value| value.has(it)));
+        let expiry = self.next.expiry(ttl, rivals.map(|it| it.expiry).max().unwrap_or(Expiry::UNSET));
         let combined =
             values.iter().filter(|_| siblings.has_new_forms()).filter_map(|it| Some((it, it.combined.as_ref()?)));
         let Some((value, shown)) = combined.max_by_key(|(value, _)| value.newest.age()) else {
             let touches = live.map(|it| it.dot).collect();
-            return Entry { expiry, touches, ..Entry::new(self.key, None, Vec::new()) }.into();
+            return Ok(Entry { expiry, touches, ..Entry::new(self.key, None, Vec::new()) }.into());
         };
         let Replacement { dots, resets } = self.next.replace(siblings, |it| it.value.is_renewal() && value.has(it));
         let touches = live.map(|it| it.dot).filter(|dot| !dots.contains(dot)).collect();
         let meta = Meta { resets, ..self.times_after(value) };
         let mut prepared = self.finish(Value::Renewal(shown.data_type()), expiry, dots, meta.shared());
         prepared.entry.touches = touches;
-        prepared
+        Ok(prepared)
     }
 
     fn add(mut self, Add { amount, ttl, replaces_others }: Add) -> Result<PreparedEntry, ChangeError> {
-        let (siblings, now) = (self.siblings, self.next.now);
+        let siblings = self.siblings;
         let shown = if replaces_others {
-            siblings.newest_value(now).filter(|value| value.number().is_some())
+            self.newest_value()?.filter(|value| value.number().is_some())
         } else {
-            let mut values = siblings.live_values(now);
+            let mut values = self.live_values()?.into_iter();
             match (values.next(), values.next()) {
                 (None, _) => None,
                 (Some(only @ KeyValue { combined: Some(ShownValue::Counter(_)), .. }), None) => Some(only),
@@ -228,7 +242,7 @@ impl Rewrite<'_> {
         };
         self.remove_collections(None)?;
         let own = value.members.iter().copied().find(|it| self.next.is_own_part(it));
-        let base = value.members.iter().find(|it| it.value.is_string()).map(|it| it.dot);
+        let base = value.members.iter().filter(|it| it.value.is_string()).max_by_key(|it| it.age()).map(|it| it.dot);
         let is_replaced = |it: &Sibling| !value.has(it) || self.next.is_own_part(it) || it.value.is_renewal();
         let Replacement { dots, resets } = self.next.replace(siblings, is_replaced);
         let (part, meta) = (self.next.part(own, amount, base), Meta { resets, ..self.times_after(&value) });
@@ -250,7 +264,7 @@ impl Rewrite<'_> {
     /// `life` is `None` if no element is left.
     fn write_elements(mut self, mut changes: ElementChanges, life: Option<Life>) -> Result<PreparedEntry, Unreadable> {
         let (siblings, kind) = (self.siblings, changes.kind);
-        let shown = siblings.newest_value(self.next.now).filter(|_| life.is_some() && changes.continued.is_some());
+        let shown = self.newest_value()?.filter(|_| life.is_some() && changes.continued.is_some());
         changes.continued = changes.continued.filter(|_| shown.is_some());
         let since = self.remove_collections(Some(&changes))?;
         let (times, expiry) = match (&shown, life) {

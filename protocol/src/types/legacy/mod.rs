@@ -16,7 +16,7 @@ use super::collection::Collection;
 use super::counter::{Add, NotACounter, Restart};
 use super::entry::{Entry, Key};
 use super::expiry::Expiry;
-use super::key_state::KeyValue;
+use super::key_state::{KeyValue, Port, newest_value};
 use super::lifetime::Lifetime;
 use super::rewrite::{ChangeError, PreparedEntry};
 use super::siblings::{Sibling, Siblings};
@@ -131,7 +131,7 @@ pub(super) fn add(next: NextOp, key: Key, siblings: &Siblings, add: Add) -> Resu
         return add_to_part(next, key, siblings, add);
     }
     let life = |kept| add.ttl.map_or(Life::Until(kept), Life::For);
-    match siblings.newest_value(next.now) {
+    match newest_value(siblings.values(Port::Redis, next.now), next.now) {
         Some(KeyValue { combined: None, newest, .. }) => {
             let on_string = Restart { base: newest.value.whole_number(), amount: add.amount };
             Ok(restart(next, key, siblings, on_string, life(newest.expiry)))
