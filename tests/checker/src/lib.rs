@@ -5,9 +5,11 @@
 //! by what clients were told (dots, vectors, values), and uses the clock only to see whether one request ended before
 //! another began.
 //!
-//! [`values`] checks expiries and counters, which takes a view into the nodes.
+//! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
+//! of strings, counters, hashes and sets.
 
 mod build;
+pub mod data_types;
 mod ghosts;
 mod hash;
 pub mod history;

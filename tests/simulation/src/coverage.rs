@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::Suite;
+
 /// Every situation that must occur in a run of many schedules.
 pub const EXPECTED: &[&str] = &[
     // The network.
@@ -143,13 +145,35 @@ pub const EXTENDED: &[&str] = &[
     "state has an older expiry",
 ];
 
+/// The situations that must occur in schedules for data types.
+pub const TYPES: &[&str] = &[
+    "transaction of several keys",
+    "write with a context",
+    "string written again",
+    "part with a base",
+    "part on a plain number",
+    "renewal of a counter or collection",
+    "tombstone",
+    "clearing",
+    "elements over an old map",
+    "new part beside an old one",
+    "removal while a member is away",
+    "states with conflicts merged",
+    "staged ops lost",
+    "volume replaced",
+    "wall clock set",
+];
+
 /// How often each situation occurred.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
-        debug_assert!(EXPECTED.contains(&what) || EXTENDED.contains(&what), "'{what}' is not in the list");
+        debug_assert!(
+            [TYPES, EXPECTED, EXTENDED].iter().any(|list| list.contains(&what)),
+            "'{what}' is not in the list"
+        );
         *self.0.entry(what).or_default() += 1;
     }
 
@@ -166,13 +190,17 @@ impl Coverage {
     }
 
     /// The situations that never occurred.
-    pub fn missing(&self, is_extended: bool) -> Vec<&'static str> {
-        self.iter(is_extended).filter(|(_, count)| *count == 0).map(|(what, _)| what).collect()
+    pub fn missing(&self, suite: Suite) -> Vec<&'static str> {
+        self.iter(suite).filter(|(_, count)| *count == 0).map(|(what, _)| what).collect()
     }
 
     /// All situations with their counts.
-    pub fn iter(&self, is_extended: bool) -> impl Iterator<Item = (&'static str, u64)> {
-        let more = if is_extended { EXTENDED } else { &[] };
-        EXPECTED.iter().chain(more).map(|what| (*what, self.0.get(what).copied().unwrap_or(0)))
+    pub fn iter(&self, suite: Suite) -> impl Iterator<Item = (&'static str, u64)> {
+        let lists: &[&[&str]] = match suite {
+            Suite::Plain => &[EXPECTED],
+            Suite::Extended => &[EXPECTED, EXTENDED],
+            Suite::Types => &[TYPES],
+        };
+        lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))
     }
 }

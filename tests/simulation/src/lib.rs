@@ -5,6 +5,7 @@
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
+//! - [`data_types`]: a second, smaller simulation for counters, hashes and sets, with its own schedules.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!
@@ -12,9 +13,11 @@
 //! byte.
 
 pub mod coverage;
+pub mod data_types;
 pub mod machine;
 pub mod network;
 pub mod recorder;
+pub mod records;
 pub mod schedule;
 pub mod session;
 pub mod shrink;
@@ -23,22 +26,65 @@ mod tests;
 pub mod volume;
 pub mod world;
 
+use std::any::Any;
+
 use causeway_checker::{Report, Violation, check, values};
 
 /// Microseconds of simulated time.
 pub type Micros = u64;
 
+/// The kinds of schedules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Suite {
+    Plain,
+    Extended,
+    Types,
+}
+
+impl Suite {
+    /// Returns the number of steps in the schedule of a seed.
+    pub fn steps(self, seed: u64) -> usize {
+        match self {
+            Self::Plain => schedule::generate(seed).steps.len(),
+            Self::Extended => schedule::generate_extended(seed).steps.len(),
+            Self::Types => data_types::scenario::generate(seed).moves.len(),
+        }
+    }
+
+    /// Plays the schedule of a seed and judges it. `only` has the indices of the steps to play; without it, all are played.
+    pub fn play(self, seed: u64, only: Option<&[usize]>, traced: bool) -> (recorder::Record, Report) {
+        let mut schedule = match self {
+            Self::Plain => schedule::generate(seed),
+            Self::Extended => schedule::generate_extended(seed),
+            Self::Types => {
+                let mut scenario = data_types::scenario::generate(seed);
+                only.inspect(|places| scenario.keep_only(places));
+                return data_types::play(&scenario, traced);
+            }
+        };
+        if let Some(places) = only {
+            schedule.steps = places.iter().filter_map(|place| schedule.steps.get(*place)).cloned().collect();
+        }
+        let record = world::play(&schedule, traced);
+        let report = judge(&record);
+        (record, report)
+    }
+}
+
 /// Judges the history of a plain schedule, or the journal of an extended one. A panic is a violation of its own: no
 /// fault may make a node panic.
-pub fn judge(record: &recorder::Record) -> Report {
+fn judge(record: &recorder::Record) -> Report {
     let Some(message) = &record.panic else {
         return if record.journal.is_empty() { check(&record.history) } else { values::check(&record.journal) };
     };
-    let violation = Violation { property: "no-panic", events: Vec::new(), message: message.clone() };
-    Report { violations: vec![violation], ..Report::default() }
+    Report { violations: vec![no_panic(message)], ..Report::default() }
 }
 
-/// Plays a schedule and returns the violations that the checker found.
-pub fn violations(schedule: &schedule::Schedule) -> Vec<Violation> {
-    judge(&world::play(schedule, false)).violations
+fn no_panic(message: &str) -> Violation {
+    Violation { property: "no-panic", events: Vec::new(), message: message.to_owned() }
+}
+
+fn message_of(panic: &dyn Any) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("it has no message").to_owned()
 }

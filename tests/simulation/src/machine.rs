@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
+use causeway_protocol::types::MinProtocol;
 use fastrand::Rng;
 
 use crate::Micros;
@@ -131,6 +132,9 @@ impl Machine {
         // The cache hides many reads of the store, so only some processes have it.
         options.dot_cache_bytes = (seed.random % 2) << 18;
         let mut replica = Replica::new(options, seed, self.volume.recover());
+        if settings.is_extended {
+            replica.set_writable(MinProtocol::V3);
+        }
         replica.set_time(Now { mono: MonoMs(0), ..self.now(now) });
         self.process = Some(Process {
             boot,

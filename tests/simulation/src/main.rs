@@ -5,8 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use causeway_simulation::coverage::Coverage;
-use causeway_simulation::schedule::{Schedule, generate, generate_extended};
-use causeway_simulation::{judge, shrink, violations, world};
+use causeway_simulation::{Suite, shrink};
 use clap::{Parser, Subcommand};
 
 /// Simulates whole clusters, each from one seed, and checks what their clients saw.
@@ -17,6 +16,9 @@ struct Arguments {
     /// Play schedules with bytes, expiries and counters, wrong clocks and long stretches of time.
     #[arg(long, global = true)]
     extended: bool,
+    /// Play short schedules with counters, hashes and sets, and judge what each node shows.
+    #[arg(long, global = true, conflicts_with = "extended")]
+    types: bool,
 }
 
 #[derive(Subcommand)]
@@ -50,18 +52,22 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended } = Arguments::parse();
-    let generate = if extended { generate_extended } else { generate };
+    let Arguments { command, extended, types } = Arguments::parse();
+    let suite = match (extended, types) {
+        (true, _) => Suite::Extended,
+        (_, true) => Suite::Types,
+        _ => Suite::Plain,
+    };
     match command {
         Command::Run { schedules, first, threads, few, no_shrink } => {
-            let totals = play_all(generate, first, schedules, threads);
+            let totals = play_all(suite, first, schedules, threads);
             if let Some(seed) = totals.failing {
-                explain(generate(seed), !no_shrink);
+                explain(suite, seed, !no_shrink);
                 return ExitCode::FAILURE;
             }
-            succeed(&totals, schedules, few, extended)
+            succeed(&totals, schedules, few, suite)
         }
-        Command::Show { seed, only } => show(generate(seed), only.as_deref()),
+        Command::Show { seed, only } => show(suite, seed, only.as_deref()),
     }
 }
 
@@ -79,13 +85,13 @@ struct Totals {
 }
 
 /// Plays seeds on several threads until one fails.
-fn play_all(generate: fn(u64) -> Schedule, first: u64, schedules: u64, threads: usize) -> Totals {
+fn play_all(suite: Suite, first: u64, schedules: u64, threads: usize) -> Totals {
     let began = std::time::Instant::now();
     let next = AtomicU64::new(first);
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
-            scope.spawn(|| play_some(generate, &next, first + schedules, &totals));
+            scope.spawn(|| play_some(suite, &next, first + schedules, &totals));
         }
     });
     let mut totals = totals.into_inner().expect("no thread panicked");
@@ -93,15 +99,14 @@ fn play_all(generate: fn(u64) -> Schedule, first: u64, schedules: u64, threads: 
     totals
 }
 
-fn play_some(generate: fn(u64) -> Schedule, next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
+fn play_some(suite: Suite, next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
     let mut own = Totals::default();
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= end {
             break;
         }
-        let record = world::play(&generate(seed), false);
-        let report = judge(&record);
+        let (record, report) = suite.play(seed, None, false);
         own.coverage.add(&record.coverage);
         for (property, count) in &report.checked {
             *own.checked.entry(property).or_default() += count;
@@ -130,9 +135,9 @@ fn play_some(generate: fn(u64) -> Schedule, next: &AtomicU64, end: u64, totals: 
 }
 
 /// Prints the totals. The run fails if a kind of fault never occurred.
-fn succeed(totals: &Totals, schedules: u64, few: bool, extended: bool) -> ExitCode {
-    print_totals(totals, schedules, extended);
-    let missing = totals.coverage.missing(extended);
+fn succeed(totals: &Totals, schedules: u64, few: bool, suite: Suite) -> ExitCode {
+    print_totals(totals, schedules, suite);
+    let missing = totals.coverage.missing(suite);
     if !missing.is_empty() && !few {
         println!("these never occurred: {}", missing.join(", "));
         return ExitCode::FAILURE;
@@ -140,7 +145,7 @@ fn succeed(totals: &Totals, schedules: u64, few: bool, extended: bool) -> ExitCo
     ExitCode::SUCCESS
 }
 
-fn print_totals(totals: &Totals, schedules: u64, extended: bool) {
+fn print_totals(totals: &Totals, schedules: u64, suite: Suite) {
     let seconds = totals.seconds;
     let hours = totals.simulated_micros as f64 / 3.6e9;
     println!("{schedules} schedules, {hours:.1} simulated cluster-hours, in {seconds:.1} s: no violation");
@@ -156,15 +161,15 @@ fn print_totals(totals: &Totals, schedules: u64, extended: bool) {
         println!("  {count:>12}  {property}");
     }
     println!("occurred:");
-    for (what, count) in totals.coverage.iter(extended) {
+    for (what, count) in totals.coverage.iter(suite) {
         println!("  {count:>12}  {what}");
     }
 }
 
 /// Prints what a failing seed violates, and the command that shows it with as few steps as possible.
-fn explain(schedule: Schedule, shrinks: bool) {
-    let seed = schedule.seed;
-    let found = violations(&schedule);
+fn explain(suite: Suite, seed: u64, shrinks: bool) {
+    let violations = |only: Option<&[usize]>| suite.play(seed, only, false).1.violations;
+    let found = violations(None);
     let Some(first) = found.first() else {
         println!("seed {seed} failed once and not again: the simulation is not deterministic");
         return;
@@ -175,21 +180,21 @@ fn explain(schedule: Schedule, shrinks: bool) {
     }
     // Shrinking would print the same panic for each attempt.
     std::panic::set_hook(Box::new(|_| {}));
-    let fails = |fewer: &Schedule| violations(fewer).iter().any(|other| other.property == first.property);
-    let places = shrink::shrink(&schedule, fails);
+    let fails = |fewer: &[usize]| violations(Some(fewer)).iter().any(|other| other.property == first.property);
+    let places = shrink::shrink(suite.steps(seed), fails);
     let list: Vec<String> = places.iter().map(usize::to_string).collect();
-    println!("{} of its {} steps are enough. To see it happen:", places.len(), schedule.steps.len());
-    let flag = if schedule.settings.is_extended { " --extended" } else { "" };
+    println!("{} of its {} steps are enough. To see it happen:", places.len(), suite.steps(seed));
+    let flag = match suite {
+        Suite::Plain => "",
+        Suite::Extended => " --extended",
+        Suite::Types => " --types",
+    };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
 }
 
-fn show(schedule: Schedule, places: Option<&[usize]>) -> ExitCode {
-    let seed = schedule.seed;
-    let schedule = places.map_or_else(|| schedule.clone(), |places| shrink::only(&schedule, places));
-    let record = world::play(&schedule, true);
-    println!("seed {seed}: {:?}", schedule.settings);
+fn show(suite: Suite, seed: u64, places: Option<&[usize]>) -> ExitCode {
+    let (record, report) = suite.play(seed, places, true);
     print!("{}", record.trace);
-    let report = judge(&record);
     for violation in &report.violations {
         println!("breaks '{}': {}", violation.property, violation.message);
     }

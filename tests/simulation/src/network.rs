@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::LinkId;
-use causeway_protocol::types::Key;
+use causeway_protocol::types::Address;
 use fastrand::Rng;
 
 use crate::Micros;
@@ -37,7 +37,7 @@ pub enum Kind {
     /// A push of ops, or a digest.
     Push,
     /// A chunk of the sender's state: the id of the state transfer, and the key after which the chunk begins.
-    Chunk(u64, Option<Key>),
+    Chunk(u64, Option<Address>),
 }
 
 /// The connections between machines.

@@ -375,6 +375,6 @@ fn two(rng: &mut Rng, nodes: usize) -> (usize, usize) {
     (first, (first + rng.usize(1..nodes)) % nodes)
 }
 
-fn pick<'a, T>(rng: &mut Rng, choices: &'a [T]) -> &'a T {
+pub(crate) fn pick<'a, T>(rng: &mut Rng, choices: &'a [T]) -> &'a T {
     &choices[rng.usize(0..choices.len())]
 }

@@ -1,14 +1,12 @@
 //! Shrinks a failing schedule: drops steps as long as the same property still fails (Zeller, Hildebrandt, "Simplifying
 //! and Isolating Failure-Inducing Input", 2002, in its simplest form).
 
-use crate::schedule::{Schedule, Step};
-
 /// The largest number of schedules to try.
 const MAX_TRIES: usize = 3_000;
 
 /// Returns the indices of steps that are enough to make `fails` true, after dropping as many others as possible.
-pub fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> Vec<usize> {
-    let mut kept: Vec<usize> = (0..schedule.steps.len()).collect();
+pub fn shrink(steps: usize, fails: impl Fn(&[usize]) -> bool) -> Vec<usize> {
+    let mut kept: Vec<usize> = (0..steps).collect();
     let mut chunk = kept.len().div_ceil(2);
     let mut tries = 0;
     while chunk > 0 && tries < MAX_TRIES {
@@ -18,7 +16,7 @@ pub fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> Vec<usi
             tries += 1;
             let end = (start + chunk).min(kept.len());
             let fewer: Vec<usize> = kept[..start].iter().chain(&kept[end..]).copied().collect();
-            if fails(&only(schedule, &fewer)) {
+            if fails(&fewer) {
                 kept = fewer;
                 dropped = true;
             } else {
@@ -33,10 +31,4 @@ pub fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> Vec<usi
         }
     }
     kept
-}
-
-/// The schedule with only the steps at these indices.
-pub fn only(schedule: &Schedule, places: &[usize]) -> Schedule {
-    let steps: Vec<Step> = places.iter().filter_map(|place| schedule.steps.get(*place)).cloned().collect();
-    Schedule { steps, ..schedule.clone() }
 }

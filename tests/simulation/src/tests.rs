@@ -1,8 +1,11 @@
 //! Tests of the simulation itself: the same seed gives the same run, and shrinking keeps the steps that matter.
 
+use std::collections::BTreeSet;
+
+use crate::data_types::scenario::{Forms, generate_with};
 use crate::schedule::{generate, generate_extended};
-use crate::shrink::{only, shrink};
-use crate::{violations, world};
+use crate::shrink::shrink;
+use crate::{Suite, data_types, world};
 
 #[test]
 fn trace_is_deterministic_per_seed() {
@@ -41,18 +44,44 @@ fn schedules_have_enough_nodes_requests_and_faults() {
 #[test]
 fn seeds_that_failed_once_pass() {
     for seed in [2, 144, 195, 684, 913, 927, 34_696] {
-        assert_eq!(violations(&generate(seed)), [], "seed {seed}");
+        assert_eq!(Suite::Plain.play(seed, None, false).1.violations, [], "seed {seed}");
     }
 }
 
 #[test]
+fn trace_of_data_types_is_deterministic_per_seed() {
+    for seed in 0..20 {
+        let [first, second] = [(); 2].map(|()| Suite::Types.play(seed, None, true).0.trace);
+        assert_eq!(first, second, "seed {seed}");
+        assert!(first.lines().count() > 30, "{first}");
+    }
+}
+
+/// Seeds that refuted a rule of the data types:
+/// - 555: an end that a plain number had passed hid a later increment of it.
+/// - 986: a touch moved the beginning of a plain number past the end of a concurrent counter.
+/// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or a removal changed it.
+/// - 5968: a collection that a clearing had emptied hid a string.
+#[test]
+fn seeds_of_data_types_that_failed_once_pass() {
+    for seed in [555, 936, 986, 1_323, 4_161, 5_968] {
+        assert_eq!(Suite::Types.play(seed, None, false).1.violations, [], "seed {seed}");
+    }
+}
+
+/// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
+#[test]
+fn oracle_finds_the_faults_of_the_old_forms() {
+    let violations = |seed| data_types::play(&generate_with(seed, Forms::OldInSecret), false).1.violations;
+    let broken: BTreeSet<_> = (0..1_000).flat_map(violations).map(|violation| violation.property).collect();
+    for property in ["removed-stays-away", "nothing-lost", "one-end", "time-alone"] {
+        assert!(broken.contains(property), "'{property}' is not among {broken:?}");
+    }
+    assert!(!broken.contains("no-panic") && !broken.contains("same-ops-same-values"), "{broken:?}");
+}
+
+#[test]
 fn shrinking_keeps_only_needed_steps() {
-    let schedule = generate(1);
     let needed = [3, 40, 41, 150];
-    let has = |place: usize, steps: &[crate::schedule::Step]| {
-        steps.iter().any(|step| format!("{step:?}") == format!("{:?}", schedule.steps[place]))
-    };
-    let left = shrink(&schedule, |fewer| needed.iter().all(|place| has(*place, &fewer.steps)));
-    assert_eq!(left, needed);
-    assert_eq!(only(&schedule, &left).steps.len(), needed.len());
+    assert_eq!(shrink(250, |fewer| needed.iter().all(|place| fewer.contains(place))), needed);
 }

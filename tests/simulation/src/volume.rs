@@ -3,18 +3,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
-use std::ops::Bound;
 use std::sync::Arc;
 
-use causeway_protocol::causality::{Ancestry, Dot, Origin, VersionVector};
+use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
-    Append, Checkpoint, IncomingState, InstalledState, KeyStates, KeyUpdate, OpRange, PeerState, Recovered, Unreadable,
+    Append, Checkpoint, IncomingState, InstalledState, KeyUpdate, OpRange, PeerState, Recovered, View,
 };
-use causeway_protocol::types::{Key, Siblings};
+use causeway_protocol::types::{
+    Address, Change, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable,
+};
 
 use crate::Micros;
+use crate::records::RecordStore;
 
 /// How many commits form a section of the log.
 const SECTION_COMMITS: usize = 3;
@@ -22,7 +24,7 @@ const SECTION_COMMITS: usize = 3;
 /// The records on a disk. A clone of it is a backup.
 #[derive(Clone, Debug, Default)]
 pub struct Volume {
-    keys: BTreeMap<Key, Siblings>,
+    records: RecordStore,
     log: BTreeMap<Dot, (u64, Arc<[u8]>)>,
     /// The sections of the log, oldest first. Commits are appended to the last.
     sections: VecDeque<Section>,
@@ -77,12 +79,9 @@ impl Volume {
             if !op.parents.is_empty() {
                 self.parents.insert(op.dot.origin, format::ancestry::encode(&op.parents));
             }
-            for KeyUpdate { key, siblings, .. } in states {
-                if siblings.is_empty() {
-                    self.keys.remove(key);
-                } else {
-                    self.keys.insert(key.clone(), through_format(siblings));
-                }
+            for KeyUpdate { key, siblings, elements, .. } in states {
+                self.records.put(key, None, siblings);
+                elements.iter().for_each(|(name, record)| self.records.put(key, Some(name), record));
             }
         }
         self.checkpoint = Some(format::checkpoint::encode(&commit.checkpoint));
@@ -127,9 +126,30 @@ impl Volume {
         ancestry
     }
 
-    /// Keys that have a value, with their siblings.
+    /// Keys that have a record, with their siblings.
     pub fn states(&self) -> impl Iterator<Item = (&Key, &Siblings)> {
-        self.keys.iter()
+        self.records.keys()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Returns the removals that are the turn of a node, with the elements that are garbage.
+    pub fn due_removals(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
+        let Some(horizon) = view.horizon else { return Vec::new() };
+        let due = view.due_removals(node);
+        let is_due = |it: Removal| {
+            due.iter()
+                .any(|last| (last.waits_for_all, last.writer) == (it.waits_for_all, it.writer) && it.at <= last.at)
+        };
+        let removal = |(key, siblings): (&Key, &Siblings)| {
+            let garbage = siblings.garbage(horizon);
+            let elements = self.elements(key, &NameRange::ALL).flatten();
+            let names = elements.filter(|(name, record)| garbage.has(name, record)).map(|(name, _)| name);
+            (key.clone(), Change::RemoveExpired(names.collect()))
+        };
+        self.states().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due)).map(removal).collect()
     }
 
     /// Encoded ops of these ranges in log order, at most `limit`. Trimmed ops are left out, but there must be no gap
@@ -184,14 +204,15 @@ impl Volume {
 
     /// The head of this state, which a state transfer sends first.
     pub fn head(&self) -> StateHead {
-        StateHead { vector: self.vector(), ancestry: self.ancestry(), keys: self.keys.len() as u64 }
+        StateHead { vector: self.vector(), ancestry: self.ancestry(), keys: self.states().count() as u64 }
     }
 
-    /// Up to `limit` encoded keys after a key, and whether these are the last.
-    pub fn chunk(&self, after: Option<&str>, limit: usize) -> (Vec<(String, Vec<u8>)>, bool) {
-        let mut behind = self.keys.range::<str, _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        let chunk = behind.by_ref().take(limit).map(|(key, held)| (key.to_string(), format::siblings::encode(held)));
-        (chunk.collect(), behind.next().is_none())
+    /// Up to `limit` encoded records after an address, and whether these are the last.
+    pub fn chunk(&self, after: Option<&Address>, limit: usize) -> (Vec<(Address, Vec<u8>)>, bool) {
+        let behind = self.records.after(after);
+        let is_last = behind.len() <= limit;
+        let chunk = behind.into_iter().take(limit).map(|(address, held)| (address, format::siblings::encode(&held)));
+        (chunk.collect(), is_last)
     }
 
     /// Replaces the state with the merged one, after it applied the rest of the log. This is atomic.
@@ -201,7 +222,7 @@ impl Volume {
         assert_eq!(builder.incoming.position(), own.position, "a commit ran during the installation of a state");
         let installed =
             builder.incoming.installed(&own, &self.floor).expect("the log has all that came since it began");
-        self.keys = builder.keys;
+        self.records = builder.records;
         self.parents = installed.ancestry.iter().map(|(of, parents)| (of, format::ancestry::encode(parents))).collect();
         self.checkpoint = Some(format::checkpoint::encode(&installed.checkpoint));
         self.floor = installed.floor.clone();
@@ -211,22 +232,25 @@ impl Volume {
     }
 }
 
-/// Returns the siblings as a read of their record does. Keys are read far more often than written.
-fn through_format(siblings: &Siblings) -> Siblings {
-    format::siblings::decode(&format::siblings::encode(siblings)).expect("as it was encoded")
-}
-
 impl KeyStates for Volume {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        Ok(self.keys.get(key).cloned().unwrap_or_default())
+        self.records.siblings(key)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.records.element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        self.records.elements(key, range)
     }
 }
 
 /// The merge of a peer's state with the volume's own, built next to the current state.
 pub struct StateBuilder {
-    /// The volume's keys when the merge began.
-    own: BTreeMap<Key, Siblings>,
-    keys: BTreeMap<Key, Siblings>,
+    /// The volume's records when the merge began.
+    own: RecordStore,
+    records: RecordStore,
     incoming: IncomingState,
 }
 
@@ -235,7 +259,7 @@ impl StateBuilder {
     pub fn begin(volume: &Volume, peer: PeerState) -> Self {
         let Checkpoint { vector, position, .. } = volume.checkpoint();
         let incoming = IncomingState::new(&vector, position, volume.ancestry(), peer);
-        Self { own: volume.keys.clone(), keys: BTreeMap::new(), incoming }
+        Self { own: volume.records.clone(), records: RecordStore::default(), incoming }
     }
 
     /// The merge needs the log after this position.
@@ -243,16 +267,14 @@ impl StateBuilder {
         self.incoming.position()
     }
 
-    /// Merges the peer's next keys: all that it has up to `through`. `None` means that these are its last.
-    pub fn put(&mut self, keys: Vec<(Key, Siblings)>, through: Option<&str>) {
-        self.incoming.check(&keys, through).expect("chunks are taken in order");
-        let from = self.incoming.through().map_or(Bound::Unbounded, Bound::Excluded);
-        let own = self.own.range::<str, _>((from, Bound::Unbounded));
-        let own = own.take_while(|(key, _)| through.is_none_or(|through| &***key <= through));
-        let own = own.map(|(key, siblings)| Ok((key.clone(), siblings.clone())));
-        let built = &mut self.keys;
-        let Ok(()) = self.incoming.merge::<Infallible>(own, keys, through, |key, siblings| {
-            built.insert(key, through_format(&siblings));
+    /// Merges the peer's next records: all that it has up to `through`. `None` means that these are its last.
+    pub fn put(&mut self, records: Vec<(Address, Siblings)>, through: Option<&Address>) {
+        self.incoming.check(&records, through).expect("chunks are taken in order");
+        let own = self.own.after(self.incoming.through()).into_iter();
+        let own = own.take_while(|(address, _)| through.is_none_or(|through| address <= through)).map(Ok);
+        let built = &mut self.records;
+        let Ok(()) = self.incoming.merge::<Infallible>(own, records, through, |address, siblings| {
+            built.put(&address.key, address.element.as_ref(), &siblings);
             Ok(())
         });
     }
@@ -263,10 +285,13 @@ impl StateBuilder {
         for (position, _, bytes) in volume.log_after(self.incoming.position()) {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {
-                let mut siblings = self.keys.remove(&entry.key).unwrap_or_default();
-                self.incoming.apply(position, &op, entry, &mut siblings);
-                if !siblings.is_empty() {
-                    self.keys.insert(entry.key.clone(), through_format(&siblings));
+                let mut siblings = self.records.siblings(&entry.key).expect("nothing damages simulated records");
+                let mut elements: Vec<_> =
+                    entry.elements.iter().flat_map(|element| self.records.element(&entry.key, &element.name)).collect();
+                self.incoming.apply(position, &op, entry, &mut siblings, &mut elements);
+                self.records.put(&entry.key, None, &siblings);
+                for (element, record) in entry.elements.iter().zip(&elements) {
+                    self.records.put(&entry.key, Some(&element.name), record);
                 }
             }
             self.incoming.advance(&op);

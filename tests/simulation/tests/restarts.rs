@@ -13,10 +13,11 @@ use std::sync::Arc;
 use causeway_protocol::causality::{CausalContext, Dot, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::{
-    Append, Effect, Input, KeyStates, LinkId, MonoMs, Now, Op, OpRange, Push, PushAnswer, Recovered, Rejection,
-    Replaces, Replica, ReplicaOptions, RequestId, Seed, SendOrder, Unreadable, Write,
+    Append, Effect, Input, LinkId, MonoMs, Now, Op, OpRange, Push, PushAnswer, Recovered, Rejection, Replaces, Replica,
+    ReplicaOptions, RequestId, Seed, SendOrder, Write,
 };
 use causeway_protocol::types::{Key, Siblings};
+use causeway_simulation::records::RecordStore;
 
 const NODES: usize = 3;
 const CUT_OFF: usize = 2;
@@ -24,18 +25,9 @@ const CUT_OFF: usize = 2;
 const RESTARTS: usize = 10_000;
 const BATCH_OPS: usize = 4_096;
 
-#[derive(Default)]
-struct Keys(BTreeMap<Key, Siblings>);
-
-impl KeyStates for Keys {
-    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        Ok(self.0.get(key).cloned().unwrap_or_default())
-    }
-}
-
 struct Node {
     replica: Replica,
-    keys: Keys,
+    keys: RecordStore,
     log: BTreeMap<Dot, (u64, Arc<Op>)>,
     recovered: Recovered,
     staged: Vec<Append>,
@@ -66,7 +58,7 @@ impl Cluster {
     fn new() -> Self {
         let node = |id| Node {
             replica: boot(id, 0, Recovered::default()),
-            keys: Keys::default(),
+            keys: RecordStore::default(),
             log: BTreeMap::new(),
             recovered: Recovered::default(),
             staged: Vec::new(),
@@ -152,7 +144,7 @@ impl Cluster {
         node.recovered.checkpoint = node.replica.checkpoint();
         for Append { position, op, states } in std::mem::take(&mut node.staged) {
             node.recovered.ancestry.insert(op.dot.origin, &op.parents);
-            node.keys.0.extend(states.into_iter().map(|state| (state.key, state.siblings)));
+            states.iter().for_each(|state| node.keys.put(&state.key, None, &state.siblings));
             node.log.insert(op.dot, (position, op));
         }
         let through = node.recovered.checkpoint.position;
@@ -181,7 +173,7 @@ impl Cluster {
             values.sort();
             values
         };
-        self.nodes[id].keys.0.iter().map(|(key, siblings)| (key.clone(), values(siblings))).collect()
+        self.nodes[id].keys.keys().map(|(key, siblings)| (key.clone(), values(siblings))).collect()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Checks bytes, expiries and counters. Clients see neither removals nor hidden values, so the input is a [`journal`]
-//! of the nodes. An oracle derives from the requests what each node must store, show and answer.
+//! Checks bytes, expiries, and counters in the forms of release 0.2.0. Clients see neither removals nor hidden values, so
+//! the input is a [`journal`] of the nodes. An oracle derives from the requests what each node must store, show and answer.
 //!
 //! | property | what must hold |
 //! |---|---|
@@ -13,7 +13,7 @@
 //! | `cluster-time` | Cluster time stays near the true time, so no value is hidden or removed early. |
 //! | `grace-period` | A removal names only values whose grace period is over, and changes nothing that clients see. |
 //! | `horizon` | The remover has every op, renewals included, that a majority has had since the grace period ended. |
-//! | `settled` | In the end all nodes have the same ops, and no expired value. |
+//! | `settled` | In the end all nodes have the same ops, and no expired value but a newest string beside a live one. |
 
 pub mod journal;
 mod op_set;
@@ -111,7 +111,12 @@ impl<'a> Checker<'a> {
             Fact::Settled { clock } => {
                 self.clock(*clock, *at);
                 for key in self.oracle.keys() {
-                    let is_clean = self.oracle.survivors(key, &held).iter().all(|value| *at < value.end());
+                    let values = self.oracle.survivors(key, &held);
+                    let newest =
+                        values.iter().max_by_key(|value| self.oracle.age(value)).filter(|it| it.part().is_none());
+                    let hides_another =
+                        |value: &Survivor| values.len() > 1 && newest.is_some_and(|it| it.op == value.op);
+                    let is_clean = values.iter().all(|value| *at < value.end() || hides_another(value));
                     self.findings.require("settled", is_clean, || format!("{key} keeps an expired value"));
                 }
                 let is_equal = *self.settled.get_or_insert_with(|| held.clone()) == held;

@@ -120,6 +120,7 @@ impl<'a> Oracle<'a> {
             let live = || values.iter().filter(|value| now < value.end());
             let effect = self.effect(write, change, &values, now);
             let sum = match change {
+                Change::Add { amount, .. } if self.begins_anew(change, &values, now) => Some(*amount),
                 Change::Add { amount, .. } => Some(live().filter_map(Survivor::part).sum::<i128>() + amount),
                 Change::Set(Content::Counter(sum), _) => Some(*sum),
                 _ => None,
@@ -136,6 +137,18 @@ impl<'a> Oracle<'a> {
         lineage.insert(op);
         self.numbers.insert(write.dot, op);
         self.ops.push(Op { write, results, lineage });
+    }
+
+    /// Whether an add of a transaction finds no counter, because there is none or because a newer string has expired.
+    fn begins_anew(&self, change: &Change, values: &[Survivor], now: Millis) -> bool {
+        let candidates = values.iter().filter(|value| value.part().is_none() || now < value.end());
+        let newest = candidates.max_by_key(|value| self.age(value));
+        matches!(change, Change::Add { replaces_others: true, .. }) && newest.is_none_or(|value| value.part().is_none())
+    }
+
+    /// The greater is the newer.
+    pub(super) fn age(&self, value: &Survivor) -> (u64, Dot) {
+        (self.ops[value.op].write.hlc, value.dot)
     }
 
     fn effect(&self, write: &Write, change: &'a Change, values: &[Survivor], now: Millis) -> Effect<'a> {
@@ -169,6 +182,12 @@ impl<'a> Oracle<'a> {
             Change::Delete => Effect { replaces: select(&is_seen), ..nothing },
             Change::Remove(dots) => Effect { replaces: select(&|value| dots.contains(&value.dot)), ..nothing },
             Change::Touch(ttl) => Effect { renews: select(&is_live), expiry: Some(renewed(*ttl)), ..nothing },
+            Change::Add { amount, ttl, .. } if self.begins_anew(change, values, now) => Effect {
+                content: Some(Content::Counter(*amount)),
+                replaces: select(&|_| true),
+                expiry: ttl.filter(|ttl| *ttl != FOREVER).map(fresh),
+                ..nothing
+            },
             Change::Add { amount, ttl, .. } => {
                 let own: i128 = live().filter(|value| is_own(value)).filter_map(Survivor::part).sum();
                 // While the counter lives, a part that ended by its own expiry waits for a late renewal.

@@ -3,7 +3,7 @@
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{Input, Replaces, Write};
-use causeway_protocol::types::{Change, Key, Removal};
+use causeway_protocol::types::{Change, Key};
 
 use super::{World, WorldEvent};
 use crate::Micros;
@@ -68,33 +68,29 @@ impl World {
     pub(super) fn find_expired(&mut self, machine: usize, boot: u64) {
         self.after(REMOVAL_INTERVAL, WorldEvent::FindExpired(machine, boot));
         let Machine { process, volume, node, rng, .. } = &mut self.machines[machine];
-        let due = process.as_ref().expect("it runs").replica.view().due_removals(*node);
-        let is_due = |removal: Removal| due.iter().any(|last| last.writer == removal.writer && removal.at <= last.at);
-        let keys = volume.states().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due));
-        let keys: Vec<Key> = keys.map(|(key, _)| key.clone()).collect();
+        let keys = volume.due_removals(&process.as_ref().expect("it runs").replica.view(), *node);
         if !keys.is_empty() {
             let takes = rng.u64(0..SEARCH);
             self.after(takes, WorldEvent::RemoveExpired(machine, boot, keys));
         }
     }
 
-    pub(super) fn remove_expired(&mut self, machine: usize, boot: u64, keys: Vec<Key>) {
+    pub(super) fn remove_expired(&mut self, machine: usize, boot: u64, entries: Vec<(Key, Change)>) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
         if process.installation.is_some() {
-            process.held_back.push_back(WorldEvent::RemoveExpired(machine, boot, keys));
+            process.held_back.push_back(WorldEvent::RemoveExpired(machine, boot, entries));
             return;
         }
-        let entries = keys.into_iter().map(|key| (key, Change::RemoveExpired)).collect();
         let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
         let request = process.name_request();
         self.feed(machine, Input::Write { request, write });
     }
 
-    /// Whether every node knows the true time and stores nothing that expires.
+    /// Whether every node knows the true time and has nothing left to remove.
     pub(super) fn is_expiry_settled(&self) -> bool {
         self.machines[..self.settings.nodes].iter().enumerate().all(|(node, machine)| {
             self.clock(node).now.abs_diff(machine.true_ms(self.now)) <= SETTLED_ERROR_MS
-                && machine.volume.states().all(|(_, siblings)| siblings.iter().all(|it| it.expiry.end().is_none()))
+                && machine.volume.states().all(|(_, siblings)| siblings.summary().removal.is_none())
         })
     }
 }

@@ -23,7 +23,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Append(append) => {
-                    if write.entries.iter().any(|(_, change)| *change == Change::RemoveExpired) {
+                    if write.entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_))) {
                         // A node may hide values by its own wrong clock, but it must never remove them by it.
                         clock.max_ahead = clock.max_ahead.or(self.minority_error_ms());
                         self.count_removal(machine, &append.op);
@@ -59,8 +59,7 @@ impl World {
             let key = self.keys[*key].clone();
             let stored = self.machines[machine].volume.siblings(&key).expect("nothing damages simulated records");
             self.count_read(&stored, WallMs(clock.now));
-            let visible =
-                |it: &Sibling<ShownValue>| Visible { content: content(&it.value.clone().into()), end: it.expiry.at.0 };
+            let visible = |it: &Sibling<ShownValue>| Visible { content: shown_content(&it.value), end: it.expiry.at.0 };
             let shown = stored.show(WallMs(clock.now)).iter().map(visible).collect();
             self.observe(machine, &vector, Fact::Read { clock, key, shown });
         }
@@ -96,20 +95,21 @@ impl World {
 /// Converts a request. Of the op's entries, the checker learns only which siblings a removal names.
 fn accepted(write: &Write, op: &Op) -> journal::Write {
     let millis = |ttl: Ttl| if let Ttl::Millis(ms) = ttl { ms } else { FOREVER };
+    let life = |life: Life| match life {
+        Life::For(ttl) => journal::Life::For(millis(ttl)),
+        Life::Until(kept) => journal::Life::Until(expiry(kept)),
+    };
     let changes = write.entries.iter().map(|(key, change)| {
         let change = match change {
-            Change::Set(value, Life::For(ttl)) => {
-                journal::Change::Set(content(value), journal::Life::For(millis(*ttl)))
-            }
-            Change::Set(value, Life::Until(kept)) => {
-                journal::Change::Set(content(value), journal::Life::Until(expiry(*kept)))
-            }
+            Change::Set(value, given) => journal::Change::Set(content(value), life(*given)),
+            Change::Restart(restart, given) => journal::Change::Set(Content::Counter(restart.amount), life(*given)),
             Change::Delete => journal::Change::Delete,
             Change::Touch(ttl) => journal::Change::Touch(millis(*ttl)),
             Change::Add(Add { amount, ttl, replaces_others }) => {
                 journal::Change::Add { amount: *amount, ttl: ttl.map(millis), replaces_others: *replaces_others }
             }
-            Change::RemoveExpired => {
+            Change::Elements(..) => unreachable!("extended schedules have no collections"),
+            Change::RemoveExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
                 journal::Change::Remove(entries.flat_map(|Entry { replaces, .. }| replaces).copied().map(dot).collect())
             }
@@ -134,5 +134,13 @@ fn expiry(expiry: Expiry) -> Option<journal::Expiry> {
 }
 
 fn content(value: &Value) -> Content {
-    value.part().map_or_else(|| Content::Bytes(value.bytes().into_owned()), Content::Counter)
+    if let Value::OldPart(part) = value { Content::Counter(*part) } else { Content::Bytes(value.bytes().into_owned()) }
+}
+
+fn shown_content(value: &ShownValue) -> Content {
+    if let ShownValue::Counter(sum) = value {
+        Content::Counter(*sum)
+    } else {
+        Content::Bytes(value.bytes().into_owned())
+    }
 }

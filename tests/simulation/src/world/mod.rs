@@ -22,7 +22,7 @@ use causeway_checker::history::Volume as VolumeOf;
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
 use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
-use causeway_protocol::types::Key;
+use causeway_protocol::types::{Change, Key};
 
 use crate::Micros;
 use crate::machine::{DiskFault, Machine};
@@ -57,7 +57,7 @@ pub enum WorldEvent {
     /// The node looks for values that are due for removal.
     FindExpired(usize, u64),
     /// The keys that it found reach the replica.
-    RemoveExpired(usize, u64, Vec<Key>),
+    RemoveExpired(usize, u64, Vec<(Key, Change)>),
     /// A fault begins or ends that is not a step of the schedule.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
@@ -113,8 +113,7 @@ pub fn play(schedule: &Schedule, traced: bool) -> Record {
     let mut world = World::new(schedule, traced);
     // After a panic, only the record is used. It consists of whole lines and whole events.
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run(schedule))) {
-        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-        world.record.panic = Some(text.unwrap_or("it has no message").to_owned());
+        world.record.panic = Some(crate::message_of(&*panic));
     }
     world.record.length = world.now;
     world.record
@@ -122,6 +121,7 @@ pub fn play(schedule: &Schedule, traced: bool) -> Record {
 
 impl World {
     fn run(&mut self, schedule: &Schedule) {
+        self.record.say(0, || format!("{:?}", schedule.settings));
         for machine in 0..self.machines.len() {
             self.start(machine, VolumeOf::Empty);
         }

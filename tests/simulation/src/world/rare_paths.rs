@@ -3,7 +3,7 @@
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Append, CLOCK_AGREEMENT_MS, KeyStates, Op};
-use causeway_protocol::types::{Sibling, Siblings};
+use causeway_protocol::types::{Sibling, Siblings, Value};
 
 use super::World;
 use crate::machine::Machine;
@@ -24,7 +24,7 @@ impl World {
         let coverage = &mut self.record.coverage;
         let parts = || stored.parts();
         let only_some = |test: &dyn Fn(&Sibling) -> bool| parts().any(test) && !parts().all(test);
-        let sum: i128 = parts().filter_map(|part| part.value.part()).sum();
+        let sum: i128 = parts().filter_map(old_part).sum();
         coverage.count_if(
             stored.iter().any(|it| it.value.string().is_some() && it.value.text().is_none()),
             "bytes that are not text",
@@ -87,13 +87,13 @@ impl World {
         let coverage = &mut self.record.coverage;
         for theirs in theirs.iter() {
             let own = own.iter().find(|own| own.dot == theirs.dot).map(|own| own.expiry);
-            coverage.count_if(own.is_none() && is_part(theirs), "state has a part of a counter");
+            coverage.count_if(own.is_none() && old_part(theirs).is_some(), "state has a part of a counter");
             coverage.count_if(own.is_some_and(|own| own < theirs.expiry), "state has a newer expiry");
             coverage.count_if(own.is_some_and(|own| own > theirs.expiry), "state has an older expiry");
         }
     }
 }
 
-fn is_part(sibling: &Sibling) -> bool {
-    sibling.value.part().is_some()
+fn old_part(sibling: &Sibling) -> Option<i128> {
+    if let Value::OldPart(part) = sibling.value { Some(part) } else { None }
 }

@@ -6,7 +6,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{Input, InstalledState, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder};
-use causeway_protocol::types::Key;
+use causeway_protocol::types::Address;
 
 use super::{World, WorldEvent};
 use crate::Micros;
@@ -36,8 +36,8 @@ pub struct OutgoingTransfer {
     head: StateHead,
     pub(super) position: u64,
     peer: NodeId,
-    /// The key after which the next chunk begins.
-    after: Option<Key>,
+    /// The record after which the next chunk begins.
+    after: Option<Address>,
     pub(super) used: Micros,
     /// Whether a chunk or its answer was lost.
     was_lost: bool,
@@ -52,7 +52,7 @@ pub struct IncomingTransfer {
     /// The machine that sends the state.
     from: usize,
     pub(super) builder: StateBuilder,
-    through: Option<Key>,
+    through: Option<Address>,
     pub(super) heard: Micros,
     began_at: u64,
 }
@@ -92,9 +92,9 @@ impl World {
         });
         outgoing.used = now;
         let after = outgoing.after.clone();
-        let (keys, is_last) = outgoing.snapshot.chunk(after.as_deref(), self.settings.chunk_keys);
+        let (keys, is_last) = outgoing.snapshot.chunk(after.as_ref(), self.settings.chunk_keys);
         let head = after.is_none().then_some(&outgoing.head);
-        let bytes = state_transfer::encode_chunk(&push, outgoing.transfer, after.as_deref(), head, &keys, is_last);
+        let bytes = state_transfer::encode_chunk(&push, outgoing.transfer, after.as_ref(), head, &keys, is_last);
         let kind = Kind::Chunk(outgoing.transfer, after);
         self.record.say(now, || {
             let lacks = short_ranges(&ops);
@@ -165,11 +165,11 @@ impl World {
             return;
         }
         let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| incoming.through.clone());
-        incoming.builder.put(chunk.keys.clone(), through.as_deref().filter(|_| !chunk.is_last));
+        incoming.builder.put(chunk.keys.clone(), through.as_ref().filter(|_| !chunk.is_last));
         incoming.through.clone_from(&through);
         self.count_both_ways(machine);
         if self.settings.is_extended {
-            chunk.keys.iter().for_each(|(key, theirs)| self.count_merge(machine, key, theirs));
+            chunk.keys.iter().for_each(|(address, theirs)| self.count_merge(machine, &address.key, theirs));
         }
         self.fire_trigger(TransferPoint::Merged, packet.sender.0, machine);
         if !chunk.is_last {
@@ -339,7 +339,7 @@ impl World {
     }
 
     /// Converts an answer to a chunk to the sender's next input.
-    pub(super) fn chunk_answered(&mut self, packet: &Packet, answer: ChunkAnswer, behind: &Option<Key>) -> Input {
+    pub(super) fn chunk_answered(&mut self, packet: &Packet, answer: ChunkAnswer, behind: &Option<Address>) -> Input {
         let (machine, link) = (packet.sender.0, packet.link);
         let ChunkAnswer { answer, outcome } = answer;
         let process = self.machines[machine].process.as_mut().expect("the caller checked that it runs");
@@ -384,7 +384,7 @@ impl World {
 
 fn send_after(kind: &Kind) -> &str {
     match kind {
-        Kind::Chunk(_, Some(after)) => after,
+        Kind::Chunk(_, Some(after)) => &after.key,
         _ => "nothing",
     }
 }

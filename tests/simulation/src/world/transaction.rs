@@ -1,7 +1,6 @@
 //! Transactions, as the Redis port makes them: commands run on the product's keyspace, and become the changes of one write.
 
-use causeway_protocol::replica::{KeyStates, Unreadable};
-use causeway_protocol::types::{Change, Key, Keyspace, KeyspaceError, KeyspaceLimits, Life, ShownValue, Value};
+use causeway_protocol::types::{Change, Key, Keyspace, KeyspaceError, KeyspaceLimits, Life, ShownValue};
 
 use super::World;
 use crate::machine::Machine;
@@ -16,19 +15,18 @@ impl World {
         let now = self.machines[machine].now(self.now);
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let staged = process.as_mut().expect("the caller checked that it runs").replica.staged_state(now);
-        let stored = |key: &str| volume.siblings(key).map_err(|Unreadable(why)| KeyspaceError::Unreadable(why));
-        let read = |key: &str| staged.siblings(key, || stored(key));
-        let mut keys = Keyspace::new(&read, LIMITS, staged.cluster_time, staged.hlc);
+        let records = staged.over(volume);
+        let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time);
         let outcome = commands.iter().try_for_each(|(key, command)| execute(&mut keys, &self.keys[*key], command));
         let changes = outcome.and_then(|()| keys.into_changes()).expect("the commands are valid and small");
         let coverage = &mut self.record.coverage;
         for (_, change) in &changes {
             match change {
-                Change::Set(Value::Part(_), _) => coverage.count("transaction began a counter anew"),
+                Change::Restart(..) => coverage.count("transaction began a counter anew"),
                 Change::Set(_, Life::Until(kept)) => coverage.count_if(kept.is_set(), "transaction kept an expiry"),
                 Change::Add(_) => coverage.count("transaction added"),
                 Change::Touch(_) => coverage.count("transaction renewed"),
-                Change::Set(..) | Change::Delete | Change::RemoveExpired => {}
+                Change::Set(..) | Change::Delete | Change::Elements(..) | Change::RemoveExpired(_) => {}
             }
         }
         changes

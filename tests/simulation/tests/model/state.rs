@@ -151,8 +151,9 @@ impl VolumeContents {
             _ => part.dot.origin == origin,
         };
         let own = || self.keys[key].iter().filter(is_own);
-        let sum = amount(id) + own().filter_map(|part| part.value.part()).sum::<i128>();
-        Entry::new(KEYS[key].into(), Some(Value::Part(sum)), own().map(|part| part.dot).collect())
+        let sum =
+            amount(id) + own().map(|part| if let Value::OldPart(sum) = part.value { sum } else { 0 }).sum::<i128>();
+        Entry::new(KEYS[key].into(), Some(Value::OldPart(sum)), own().map(|part| part.dot).collect())
     }
 
     /// Applies an op that has all its dependencies.
@@ -169,7 +170,7 @@ impl VolumeContents {
             let siblings = &mut self.keys[key_index(&entry.key)];
             // Orders of arrival would multiply the states, and no property looks at them. So every op arrives as number
             // 0.
-            siblings.apply(op.dot, op.hlc, 0, entry);
+            siblings.apply_entry(op.dot, op.hlc, 0, entry, &mut []);
             *siblings = Siblings::new(siblings.iter().cloned().collect());
         }
     }

@@ -1,7 +1,7 @@
 //! The properties of every state. They are judged only from what each write knew.
 
 use causeway_protocol::causality::{VersionVector, WallMs};
-use causeway_protocol::types::Value;
+use causeway_protocol::types::ShownValue;
 use stateright::Property;
 
 use crate::state::{Accepted, KEYS, OpSet, State, VolumeContents, amount, key_index};
@@ -99,8 +99,10 @@ fn last_touch_counts(state: &State, VolumeContents { held, keys, .. }: &VolumeCo
 }
 
 fn adds_count_once(state: &State, VolumeContents { held, keys, .. }: &VolumeContents) -> bool {
-    let sum =
-        || keys[0].show(WallMs(0)).latest().and_then(|shown| Value::from(shown.value.clone()).part()).unwrap_or(0);
+    let sum = || match keys[0].show(WallMs(0)).latest().map(|shown| &shown.value) {
+        Some(ShownValue::Counter(sum)) => *sum,
+        _ => 0,
+    };
     with_change(state, *held, Change::Add).iter().all(|add| match sum() / amount(add) % 10 {
         0 => deleted(state, *held).has(add),
         times => times == 1,

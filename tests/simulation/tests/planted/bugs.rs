@@ -17,6 +17,7 @@ pub(crate) struct Place {
 
 pub(crate) const WRITE: &str = "protocol/src/replica/write.rs";
 const STAGING: &str = "protocol/src/replica/staging.rs";
+const OVERLAY: &str = "protocol/src/replica/overlay.rs";
 const RECEIVE: &str = "protocol/src/replica/receive.rs";
 const LINK: &str = "protocol/src/replica/link.rs";
 const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";
@@ -115,9 +116,12 @@ pub(crate) const BUGS: &[Bug] = &[
         &[at(RECEIVE, "if «self.ancestry.covers(&self.staged, dot)» ||", "self.staged.get(dot.origin) >= dot.counter")],
     ),
     // Staging and the disk.
-    one("earlier-write-of-the-commit-unknown", &[at(STAGING, "«self.0.get(key)».map", "None::<&(u64, Siblings)>")]),
+    one(
+        "earlier-write-of-the-commit-unknown",
+        &[at(OVERLAY, "«self.0.get(key)».map(|staged| &staged.siblings)", "self.0.get(key).filter(|_| false)")],
+    ),
     one("cached-dots-outlive-a-state-transfer", &[at(STATE_TRANSFER, "«self.dot_cache.clear()»;", "()")]),
-    one("overlay-dropped-too-early", &[at(STAGING, "|_, (last, _)| «*last > through»", "false")]),
+    one("overlay-dropped-too-early", &[at(OVERLAY, "«staged.position > through»\n        });", "false")]),
     one(
         "acknowledged-before-it-is-durable",
         &[at(
@@ -154,18 +158,12 @@ pub(crate) const BUGS: &[Bug] = &[
         )],
     ),
     // Siblings.
-    one(
-        "delete-replaces-nothing",
-        &[at(WRITE, "Replaces::Held => «dots»", "if entry.value.is_some() { dots } else { Vec::new() }")],
-    ),
+    one("delete-replaces-nothing", &[at(WRITE, "_ => Entry::new(key, None, «dots»)", "Vec::new()")]),
     one(
         "one-sibling-replaced",
-        &[at(SIBLINGS, "«!entry.replaces.contains(&sibling.dot)»", "entry.replaces.first() != Some(&sibling.dot)")],
+        &[at(SIBLINGS, "«!replaces.contains(&sibling.dot)»", "replaces.first() != Some(&sibling.dot)")],
     ),
-    one(
-        "replaces-what-it-did-not-name",
-        &[at(SIBLINGS, "«!entry.replaces.contains(&sibling.dot)»", "entry.replaces.is_empty()")],
-    ),
+    one("replaces-what-it-did-not-name", &[at(SIBLINGS, "«!replaces.contains(&sibling.dot)»", "replaces.is_empty()")]),
     one(
         "siblings-that-stay-are-dropped",
         &[at(

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bugs;
+mod data_types;
 mod extended;
 mod plant;
 
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bugs::{BUGS, Bug};
+use data_types::TYPES_BUGS;
 use extended::EXTENDED_BUGS;
 use plant::planted;
 
@@ -29,9 +31,13 @@ fn read(file: &str) -> String {
     std::fs::read_to_string(root().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
+fn all_bugs() -> impl Iterator<Item = &'static Bug> {
+    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS)
+}
+
 #[test]
 fn every_planted_bug_changes_its_files() {
-    for (file, text) in planted(BUGS.iter().chain(EXTENDED_BUGS), read) {
+    for (file, text) in planted(all_bugs(), read) {
         assert_ne!(text, read(&file));
     }
     assert!(BUGS.len() >= 20);
@@ -47,7 +53,7 @@ fn every_bug_is_found() {
         .map(|(bug, seed)| (bug, seed.parse().unwrap()))
         .collect();
     let (mut current, mut missed) = (String::new(), Vec::new());
-    for (bugs, flags) in [(BUGS, &[][..]), (EXTENDED_BUGS, &["--extended"])] {
+    for (bugs, flags) in [(BUGS, &[][..]), (EXTENDED_BUGS, &["--extended"]), (TYPES_BUGS, &["--types"])] {
         let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);
         for Bug { name, .. } in bugs {
             match seeds.get(name).and_then(|seed| play(name, *seed, 1)).or_else(|| play(name, 0, SCHEDULES)) {
@@ -93,7 +99,7 @@ fn build() -> PathBuf {
     for part in ["protocol", "tests/simulation"] {
         copy_all(&root().join(part), &copy.join(part));
     }
-    for (file, text) in planted(BUGS.iter().chain(EXTENDED_BUGS), read) {
+    for (file, text) in planted(all_bugs(), read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
     let simulation = copy.join("tests/simulation");

@@ -1,0 +1,54 @@
+//! Rules 3 and 4: which end a value has.
+
+use super::bounds::FactBounds;
+use super::event::KeyEvent;
+use super::explain::{Breach, Protocol};
+use super::reading::{FOREVER, Reading};
+use super::request::OpMask;
+
+impl FactBounds<'_> {
+    /// A string has the end that it was written with, or that of its newest renewal.
+    pub(super) fn check_own_end(&self, reading: &Reading, write: &KeyEvent, protocol: Protocol) -> Result<(), Breach> {
+        let setters = self.iter().filter(|it| it.bit == write.bit || it.is_renewal() && it.has_seen(write));
+        let is_replaced =
+            |old: &KeyEvent| setters.clone().any(|new| write.is_in(new.reach.renews_listed) && outranks(new, old));
+        if setters.clone().any(|setter| setter.end == reading.end && !is_replaced(setter)) {
+            return Ok(());
+        }
+        Err(("one-end", format!("{protocol:?} shows {reading:?}, which is not the end of op {}", write.op.number)))
+    }
+
+    /// A counter or a collection, which consists of the facts `shown`, has the newest end that hides no later write.
+    pub(super) fn check_shared_end(&self, reading: &Reading, shown: OpMask, protocol: Protocol) -> Result<(), Breach> {
+        let kind = reading.datum.kind();
+        let breach = |property, why: String| Err((property, format!("{protocol:?} shows {reading:?}, but {why}")));
+        let carriers = self.among(self.may_end).filter(|it| it.end == reading.end && self.can_end(it, kind));
+        let Some(reach) = carriers.map(KeyEvent::reach_of_end).max() else {
+            return breach("one-end", "no write that counts has this end".to_owned());
+        };
+        if let Some(later) = self.among(shown).find(|fact| fact.times.earliest >= reach) {
+            return breach("end-within-its-time", format!("op {} was written after this end", later.op.number));
+        }
+        let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);
+        let setters = self.iter().filter(|event| event.intent.sets_end && self.can_end(event, kind));
+        let holds = |setter: &&KeyEvent| {
+            let renewed = if protocol == Protocol::Redis { setter.reach.renews } else { setter.reach.renews_listed };
+            let is_default = setter.intent.resets && setter.end == FOREVER;
+            setter.is_of(kind)
+                && setter.is_in(self.kept_ends & !self.threatened(kind))
+                && (setter.bit | renewed) & shown != 0
+                && setter.end > last_write
+                && !is_default
+                && setters.clone().all(|other| other.bit == setter.bit || outranks(setter, other))
+        };
+        match setters.clone().find(holds).filter(|newest| newest.end != reading.end) {
+            Some(newest) => breach("one-end", format!("op {} set the newest end, {}", newest.op.number, newest.end)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether the end that one event set is certainly newer than that of another.
+fn outranks(new: &KeyEvent, old: &KeyEvent) -> bool {
+    new.bit != old.bit && (new.op.hlc > old.times.stamp_limit || old.is_in(new.reach.renews))
+}

@@ -1,0 +1,166 @@
+//! Turns a request into an event: which earlier facts and ends it removes, by rule 1 and its documented exceptions.
+
+use super::bounds::FactBounds;
+use super::event::{EventTimes, Intent, KEY, KeyEvent, Reach, SLOTS, mask, slots_of};
+use super::explain::{Explanation, Protocol};
+use super::reading::{FOREVER, Millis, Reading, Readings, Scalar, ValueKind};
+use super::request::{Execution, KeyRequest, OpIdentity, OpMask};
+
+/// For this long, nodes remember which increments a reset had seen.
+const WEEK: Millis = 7 * 86_400_000;
+
+/// A request that became an op, with the facts of its past.
+pub(super) struct Interpreter<'a> {
+    pub(super) execution: &'a Execution,
+    pub(super) op: OpIdentity,
+    pub(super) past: &'a FactBounds<'a>,
+    /// The values that the request worked on. For a removal, those that it must leave.
+    pub(super) shown: &'a Readings,
+    /// The values that HTTP showed before the request.
+    pub(super) listed: &'a [Reading],
+}
+
+impl Interpreter<'_> {
+    /// `written` has the values that the request wrote or renewed, as they are after it.
+    pub(super) fn event(&self, intent: Intent, written: &Readings) -> KeyEvent {
+        let Execution { request, past, is_old, .. } = self.execution;
+        let kinds = ValueKind::ALL.map(|kind| written.iter().any(|reading| reading.datum.kind() == kind));
+        let end = written.iter().next().map_or(FOREVER, |reading| reading.end);
+        let context = match request {
+            KeyRequest::Put { context, .. } | KeyRequest::Delete { context } => *context,
+            _ => None,
+        };
+        let mut reach = if intent.resets { self.reset(context) } else { self.change(&intent, kinds) };
+        self.forget_old_resets(&mut reach);
+        KeyEvent {
+            op: self.op,
+            bit: 1 << self.op.number,
+            past: *past,
+            times: self.times(&intent, kinds, end),
+            intent,
+            kinds,
+            end,
+            reach,
+            has_context: context.is_some(),
+            is_old: *is_old,
+        }
+    }
+
+    fn times(&self, intent: &Intent, kinds: [bool; 4], end: Millis) -> EventTimes {
+        let now = self.execution.now;
+        // A plain number has no room for its cluster time, so its writer's wall clock may count.
+        let is_plain_number = matches!(intent.writes[KEY], Some(Scalar::Number(_)));
+        let wall = if is_plain_number { self.op.hlc >> 16 } else { now };
+        let (earliest, latest) = (now.min(wall), now.max(wall));
+        // A write that keeps the end continues the life in which that was set.
+        let setters = self.past.iter().filter(|it| is_plain_number && end != FOREVER && it.end == end);
+        let mut since = setters.map(|it| it.times.earliest).fold(earliest, Millis::min);
+        for kind in ValueKind::ALL.into_iter().filter(|kind| kinds[*kind as usize] && !intent.resets) {
+            let facts = slots_of(kind).fold(0, |facts, slot| facts | self.past.may[slot]);
+            let life = self.past.among((facts | self.past.may_end) & !self.past.expired(kind, false));
+            since = life.filter(|it| it.is_of(kind)).map(|it| it.times.since).fold(since, Millis::min);
+        }
+        EventTimes {
+            earliest,
+            latest,
+            raised: self.past.iter().map(|it| it.times.raised).fold(latest, Millis::max),
+            stamp_limit: self.past.iter().map(|it| it.times.stamp_limit + 1).fold(self.op.hlc, u64::max),
+            since,
+        }
+    }
+
+    /// A removal of the whole key takes what its client had seen. It leaves a part whole unless it had seen all of it.
+    fn reset(&self, context: Option<OpMask>) -> Reach {
+        let Execution { past, is_large, .. } = *self.execution;
+        let seen = context.unwrap_or(past) & past;
+        let mut reach = Reach { takes: [seen; SLOTS], takes_ends: seen, ..Reach::default() };
+        for slot in (0..SLOTS).filter(|_| seen != past) {
+            let adds = self.past.adds(slot);
+            for unseen in self.past.among(adds & self.past.may[slot] & !seen) {
+                let part = self.past.among(adds & (unseen.past | unseen.bit));
+                let part = mask(part.filter(|add| add.op.dot.origin == unseen.op.dot.origin));
+                reach.takes[slot] &= !part;
+                // A part that began after these increments were removed or hidden does not contain them.
+                reach.may_take[slot] |= part & seen & !self.past.certain(slot);
+                reach.spares |= if slot == KEY { part & self.past.may[KEY] } else { 0 };
+            }
+        }
+        for slot in (1..SLOTS).filter(|_| is_large) {
+            (reach.clears[slot], reach.forgets[slot]) = (true, past);
+            if context.is_some() {
+                reach.may_take[slot] |= std::mem::take(&mut reach.takes[slot]);
+            }
+        }
+        if matches!(self.execution.request, KeyRequest::Add { .. }) {
+            // An add through HTTP that finds nothing may leave what has expired.
+            (reach.may_take, reach.may_take_ends) =
+                (std::mem::take(&mut reach.takes), std::mem::take(&mut reach.takes_ends));
+        }
+        reach
+    }
+
+    /// Any other request continues the values that its node showed. It may remove hidden facts, and a write removes the
+    /// values that lose.
+    fn change(&self, intent: &Intent, kinds: [bool; 4]) -> Reach {
+        let Execution { request, past, is_large, .. } = self.execution;
+        let shown = self.explanation(self.shown.redis, &self.shown.http);
+        let listed = if intent.sets_end && !intent.writes_value { self.explanation(None, self.listed) } else { shown };
+        let is_removal = *request == KeyRequest::Removal;
+        let mut reach = Reach::default();
+        for kind in ValueKind::ALL {
+            let (events, hidden) = (self.past.of_kind(kind), self.past.threatened(kind));
+            let loses = intent.writes_value && !kinds[kind as usize];
+            let is_taken = loses && matches!(request, KeyRequest::Commands(_));
+            let is_expired = is_removal && !self.shown.iter().any(|reading| reading.datum.kind() == kind);
+            let doubtful = if loses || is_expired { events } else { hidden };
+            reach.may_take_ends |= doubtful;
+            for slot in slots_of(kind) {
+                let replaces_losers = intent.adds[slot].is_some() || is_removal && slot == KEY;
+                reach.may_take[slot] |= if replaces_losers { events } else { doubtful } & !shown[slot];
+                reach.takes[slot] |= if intent.removes[slot] {
+                    *past
+                } else if is_taken {
+                    events
+                } else {
+                    0
+                };
+                reach.clears[slot] = *is_large && loses && kind.is_collection();
+                reach.forgets[slot] |= if reach.clears[slot] { *past } else { 0 };
+            }
+            if kinds[kind as usize] && (kind.is_collection() || intent.sets_end) {
+                // The end of a renewal through HTTP may also be that of a value that had expired.
+                let others = mask(self.past.iter().filter(|it| (0..4).any(|other| it.kinds[other] && !kinds[other])));
+                let plain = if kind.is_collection() { 0 } else { !(shown[KEY] & listed[KEY]) };
+                reach.takes_ends |= events & !hidden & !others & !plain;
+            }
+        }
+        reach.may_take_ends |= reach.may_take[KEY];
+        for slot in (0..SLOTS).filter(|_| is_removal) {
+            reach.forgets[slot] = reach.may_take[slot] & self.past.may[slot];
+        }
+        if intent.sets_end {
+            reach.renews = shown.iter().fold(reach.takes_ends & self.past.kept_ends, |all, facts| all | facts);
+            reach.renews_listed = reach.renews & !(shown[KEY] & !listed[KEY]);
+        }
+        reach
+    }
+
+    /// Returns the facts of some values; none if the key is inexact.
+    fn explanation(&self, redis: Option<Reading>, http: &[Reading]) -> Explanation {
+        let redis = redis.iter().map(|reading| (reading, Protocol::Redis));
+        let mut all = [0; SLOTS];
+        for (reading, protocol) in redis.chain(http.iter().map(|reading| (reading, Protocol::Http))) {
+            let facts = self.past.explain(reading, protocol).unwrap_or_default();
+            all = std::array::from_fn(|slot| all[slot] | facts[slot]);
+        }
+        all
+    }
+
+    fn forget_old_resets(&self, reach: &mut Reach) {
+        for old in self.past.iter().filter(|old| old.times.earliest + WEEK <= self.execution.now) {
+            for slot in 0..SLOTS {
+                reach.forgets[slot] |= old.reach.takes[slot] | old.reach.may_take[slot];
+            }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Judges what nodes *show* of strings, counters, hashes and sets, by the five rules of the data types:
+//!
+//! 1. A removal takes what its node had seen: all of that, and nothing else.
+//! 2. Of concurrent values the newest is shown, and every increment counts on top of it.
+//! 3. A key has one end, and lives or expires as a whole.
+//! 4. An end does not reach past its time.
+//! 5. Time alone never changes a key, except that all of it expires.
+//!
+//! The oracle knows requests, their times, and who had seen which. It knows no sibling, part, head or tombstone. It
+//! checks rule 5 by reading a node at several moments. That leaves one value and one end to judge by the other rules:
+//! those that the node shows before any end has passed.
+//!
+//! | property | what must hold |
+//! |---|---|
+//! | `redis-replies` | A command answers as Redis would, given what its node showed. |
+//! | `http-answers` | So do an add and a touch, by the rules of HTTP. |
+//! | `own-writes` | After a write, its node shows what a single server would. |
+//! | `removed-stays-away` | Nothing is shown that a removal had seen. |
+//! | `nothing-lost` | All is shown that no removal had seen, that no newer value beats, and that no end can have taken. |
+//! | `exact-numbers` | A number is one written value and whole increments, each counted once. |
+//! | `newest-wins` | Of values of different types, Redis shows the newest. |
+//! | `length` | The length of a collection is the number of its elements. An empty collection is no value. |
+//! | `one-end` | A string has its own end. A counter or a collection has the newest one that was set. |
+//! | `end-within-its-time` | A value does not end before one of its writes. |
+//! | `expired-stays-away` | Nothing is shown that had expired before another node began the key anew. |
+//! | `time-alone` | A value stays the same until its end, and then nothing takes its place. |
+//! | `invisible-removal` | The removal of expired values changes nothing that clients see, and keeps a grace period. |
+//! | `removal-waits-for-all` | For a day, only a node that has all ops from before a collection's end removes it. |
+//! | `same-ops-same-values` | Nodes with the same ops of a key show the same. |
+
+mod bounds;
+mod ends;
+mod event;
+mod explain;
+mod meaning;
+mod reading;
+mod redis;
+mod request;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use bounds::FactBounds;
+use event::{Intent, KEY, KeyEvent, mask};
+use explain::Breach;
+use meaning::Interpreter;
+pub use reading::{Datum, FOREVER, Millis, NAMES, Reading, Readings, Scalar, ValueKind};
+use redis::RedisKey;
+pub use request::{Execution, KeyRequest, OpIdentity, OpMask, RedisCommand, RedisReply};
+
+use crate::Violation;
+
+const MINUTE: Millis = 60_000;
+const DAY: Millis = 24 * 60 * MINUTE;
+
+/// Reads what a node shows of the key at a cluster time.
+pub type KeyReader<'a> = &'a dyn Fn(Millis) -> Readings;
+
+/// The oracle for one key.
+#[derive(Default)]
+pub struct KeyOracle {
+    events: Vec<KeyEvent>,
+    /// For each set of events that a node had, what it showed before any end.
+    observed: BTreeMap<OpMask, Readings>,
+    /// How many states were judged by all five rules, and how many only by those that hold for release 0.2.0.
+    pub exact_states: u64,
+    pub inexact_states: u64,
+}
+
+/// The meaning of a request, the values that it worked on, and the values that it leaves of them.
+struct Expectation {
+    intent: Intent,
+    shown: Readings,
+    written: Readings,
+}
+
+impl KeyOracle {
+    /// Judges a node that has the ops `held`.
+    pub fn observe(&mut self, held: OpMask, read: KeyReader<'_>) -> Result<(), Violation> {
+        self.judge(held, read).map_err(violation)
+    }
+
+    /// Judges a request and notes its op. The node showed `before` when the request arrived.
+    ///
+    /// `durable` has, from each moment on, the ops that were durable on some member. It is empty if a clock was wrong
+    /// or a volume was replaced.
+    pub fn execute(
+        &mut self,
+        execution: &Execution,
+        before: &Readings,
+        read: KeyReader<'_>,
+        durable: &[(Millis, OpMask)],
+    ) -> Result<(), Violation> {
+        let Execution { request, op, past, now, .. } = execution;
+        let bounds = FactBounds::new(&self.events, *past);
+        let is_exact = !bounds.is_inexact();
+        let earlier = self.observed.get(&(past & mask(self.events.iter()))).cloned().unwrap_or_default();
+        let Expectation { intent, shown, written } = match request {
+            KeyRequest::Removal => {
+                self.check_removal(execution, &earlier, read, durable, is_exact).map_err(violation)?;
+                let shown = Readings { redis: before.redis, ..earlier.at(now - MINUTE) };
+                Expectation { intent: Intent::default(), shown, written: Readings::default() }
+            }
+            _ => expect(execution, before, &read(*now), is_exact).map_err(violation)?,
+        };
+        let Some(op) = *op else { return Ok(()) };
+        let event =
+            Interpreter { execution, op, past: &bounds, shown: &shown, listed: &before.http }.event(intent, &written);
+        self.events.push(event);
+        self.observe(past | 1 << op.number, read)
+    }
+
+    fn judge(&mut self, held: OpMask, read: KeyReader<'_>) -> Result<(), Breach> {
+        let held = held & mask(self.events.iter());
+        let readings = read(0);
+        if let Some(first) = self.observed.get(&held) {
+            return compare("same-ops-same-values", &readings, first);
+        }
+        let bounds = FactBounds::new(&self.events, held);
+        if bounds.is_inexact() {
+            self.inexact_states += 1;
+        } else {
+            self.exact_states += 1;
+            bounds.judge(&readings)?;
+            // What changes with time stays changed, so the moments around the ends show every change.
+            let mut ends: Vec<_> = readings.iter().map(|reading| reading.end).collect();
+            ends.sort_unstable();
+            ends.dedup();
+            for moment in ends.into_iter().flat_map(|end| [end - 1, end]).filter(|moment| *moment != FOREVER) {
+                compare("time-alone", &(moment, read(moment)), &(moment, readings.at(moment)))?;
+            }
+        }
+        self.observed.insert(held, readings);
+        Ok(())
+    }
+
+    fn check_removal(
+        &self,
+        Execution { past, now, .. }: &Execution,
+        earlier: &Readings,
+        read: KeyReader<'_>,
+        durable: &[(Millis, OpMask)],
+        is_exact: bool,
+    ) -> Result<(), Breach> {
+        if !is_exact {
+            return Ok(());
+        }
+        let later = read(0);
+        compare("invisible-removal", &later.at(*now).redis, &earlier.at(*now).redis)?;
+        compare("invisible-removal", &later.at(now - MINUTE).http, &earlier.at(now - MINUTE).http)?;
+        let removed = earlier.http.iter().filter(|it| it.datum.kind().is_collection() && !later.http.contains(it));
+        for Reading { end, .. } in removed.filter(|it| *now < it.end.saturating_add(DAY)) {
+            let awaited = durable.iter().rfind(|(moment, _)| moment < end).map_or(0, |(_, ops)| *ops);
+            let missed = self.events.iter().find(|event| event.is_in(awaited & !past));
+            if let Some(missed) = missed.filter(|_| !self.events.iter().any(|event| event.is_old)) {
+                return Err(("removal-waits-for-all", format!("the remover lacks op {}", missed.op.number)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks the answer to a client, and what the node shows `after` the request.
+fn expect(execution: &Execution, before: &Readings, after: &Readings, is_exact: bool) -> Result<Expectation, Breach> {
+    let now = execution.now;
+    let on_http = |http: Vec<Reading>| Readings { redis: None, http };
+    let (intent, written) = match execution.request {
+        KeyRequest::Commands(ref commands) => return expect_redis(commands, execution, before, after, is_exact),
+        KeyRequest::Put { value, ttl, .. } => {
+            let written = Reading { datum: Datum::Plain(value), end: now.saturating_add(ttl) };
+            (Intent::of_write(value, ttl != FOREVER), vec![written])
+        }
+        KeyRequest::Delete { .. } | KeyRequest::Removal => (Intent::of_delete(), Vec::new()),
+        KeyRequest::Touch { ttl, is_missing } => {
+            if is_exact {
+                compare("http-answers", &is_missing, &before.http.is_empty())?;
+            }
+            let renewed = before.http.iter().map(|reading| Reading { end: now.saturating_add(ttl), ..*reading });
+            (if is_missing { Intent::default() } else { Intent::of_renewal() }, renewed.collect())
+        }
+        KeyRequest::Add { amount, ttl, sum } => {
+            let (old, end) = match before.http[..] {
+                [] => (Some(0), FOREVER),
+                [Reading { datum: Datum::Counter(old), end }] => (Some(old), end),
+                _ => (None, FOREVER),
+            };
+            if is_exact {
+                compare("http-answers", &sum, &old.map(|old| old + amount))?;
+            }
+            let (resets, sets_end) = (before.http.is_empty(), ttl.is_some());
+            let mut intent = Intent { resets, sets_end, writes_value: true, ..Intent::default() };
+            intent.add(KEY, amount);
+            let end = ttl.map_or(end, |ttl| now.saturating_add(ttl));
+            (intent, sum.map_or_else(|| before.http.clone(), |sum| vec![Reading { datum: Datum::Counter(sum), end }]))
+        }
+    };
+    let has_context =
+        matches!(execution.request, KeyRequest::Put { context: Some(_), .. } | KeyRequest::Delete { context: Some(_) });
+    if is_exact && !has_context {
+        compare("own-writes", &after.http, &written)?;
+    }
+    Ok(Expectation { intent, shown: on_http(before.http.clone()), written: on_http(written) })
+}
+
+fn expect_redis(
+    commands: &[(RedisCommand, RedisReply)],
+    execution: &Execution,
+    before: &Readings,
+    after: &Readings,
+    is_exact: bool,
+) -> Result<Expectation, Breach> {
+    let mut key = RedisKey::new(before.redis, execution.now);
+    for (command, reply) in commands {
+        compare("redis-replies", &(command, *reply), &(command, key.execute(*command)))?;
+    }
+    if is_exact {
+        compare("own-writes", &after.redis, &key.value)?;
+    }
+    // A `SET … EX` of the bytes that the key holds is a renewal.
+    if let ([only], Some(value)) = (&before.http[..], key.intent.writes[KEY])
+        && only.datum == Datum::Plain(value)
+        && key.intent.sets_end
+        && commands.len() == 1
+    {
+        key.intent = Intent::of_renewal();
+    }
+    // In the old forms, an increment of a plain number writes the sum as a plain number.
+    let was_plain = !key.intent.resets && !before.http.iter().any(|it| matches!(it.datum, Datum::Counter(_)));
+    if let Some(Reading { datum: Datum::Plain(sum), .. }) = key.value.filter(|_| execution.is_old)
+        && key.intent.adds[KEY].is_some()
+        && (was_plain || key.intent.writes[KEY].is_some())
+    {
+        key.intent = Intent::of_write(sum, key.intent.sets_end);
+    }
+    let on_redis = |redis| Readings { redis, http: Vec::new() };
+    Ok(Expectation { intent: key.intent, shown: on_redis(before.redis), written: on_redis(key.value) })
+}
+
+fn compare<T: PartialEq + Debug>(property: &'static str, found: &T, expected: &T) -> Result<(), Breach> {
+    if found == expected { Ok(()) } else { Err((property, format!("found {found:?}, expected {expected:?}"))) }
+}
+
+fn violation((property, message): Breach) -> Violation {
+    Violation { property, events: Vec::new(), message }
+}

@@ -1,0 +1,184 @@
+//! Requests: a node carries them out, and the oracle of each key judges them.
+
+use causeway_checker::data_types::{
+    Datum, Execution, KeyRequest, OpIdentity, OpMask, Reading, Readings, RedisCommand, ValueKind,
+};
+use causeway_protocol::format;
+use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
+use causeway_protocol::types::{Add, Change, Key, Keyspace, Life, Value};
+
+use super::member::MemberNode;
+use super::ports::{self, LIMITS};
+use super::scenario::{Forms, KeyCall};
+use super::{Judgement, Stage, located};
+use crate::session::dot;
+
+/// A write that is ready for the replica, and what the oracles must know of it.
+pub(super) struct Submission {
+    pub(super) entries: Vec<(Key, Change)>,
+    pub(super) replaces: Replaces,
+    /// For each key, by its number. The answers to adds and touches are not filled in yet.
+    pub(super) requests: Vec<(usize, KeyRequest)>,
+}
+
+impl Stage {
+    pub(super) fn request(&mut self, node: usize, call: &KeyCall) -> Judgement {
+        let submission = match *call {
+            KeyCall::Commands(ref commands) => self.transact(node, commands),
+            KeyCall::SetAgain(key, ttl) => {
+                let Readings { redis: Some(Reading { datum: Datum::Plain(value), .. }), http } = self.read(node, key)
+                else {
+                    return Ok(());
+                };
+                if !matches!(http[..], [Reading { datum: Datum::Plain(_), .. }]) {
+                    return Ok(());
+                }
+                self.record.coverage.count("string written again");
+                self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])
+            }
+            KeyCall::Put { key, value, ttl, has_context } => {
+                let change = Change::Set(Value::from_bytes(&ports::bytes(value)), Life::For(ports::ttl(ttl)));
+                self.on_http(node, key, change, has_context, |context| KeyRequest::Put { value, ttl, context })
+            }
+            KeyCall::Delete { key, has_context } => {
+                self.on_http(node, key, Change::Delete, has_context, |context| KeyRequest::Delete { context })
+            }
+            KeyCall::Touch(key, ttl) => {
+                let request = KeyRequest::Touch { ttl, is_missing: false };
+                self.on_http(node, key, Change::Touch(ports::ttl(ttl)), false, |_| request)
+            }
+            KeyCall::Add(key, amount, ttl) => {
+                let change = Change::Add(Add::new(amount, ttl.map(ports::ttl)));
+                self.on_http(node, key, change, false, |_| KeyRequest::Add { amount, ttl, sum: None })
+            }
+        };
+        self.submit(node, submission)
+    }
+
+    fn read(&mut self, node: usize, key: usize) -> Readings {
+        self.nodes[node].with_staged(self.time, |records, now| ports::read(records, &self.keys[key], now.0))
+    }
+
+    fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Submission {
+        // While a peer is older, the Redis port refuses to write sets.
+        let is_old = self.nodes[node].is_old;
+        let is_refused = |command: &RedisCommand| {
+            is_old && matches!(command, RedisCommand::Put(ValueKind::Set, ..) | RedisCommand::Remove(ValueKind::Set, _))
+        };
+        let mut replies = vec![Vec::new(); self.keys.len()];
+        let entries = self.nodes[node].with_staged(self.time, |records, now| {
+            let mut keys = Keyspace::new(records, LIMITS, now);
+            for (key, command) in commands.iter().filter(|(_, command)| !is_refused(command)) {
+                replies[*key].push((*command, ports::execute(&mut keys, &self.keys[*key], *command)));
+            }
+            keys.into_changes().expect("the commands are valid and small")
+        });
+        self.record.coverage.count_if(entries.len() > 1, "transaction of several keys");
+        let replies = replies.into_iter().enumerate().filter(|(_, replies)| !replies.is_empty());
+        let requests = replies.map(|(key, replies)| (key, KeyRequest::Commands(replies))).collect();
+        Submission { entries, replaces: Replaces::Held, requests }
+    }
+
+    /// A client whose context the node does not include writes without one.
+    fn on_http(
+        &mut self,
+        node: usize,
+        key: usize,
+        change: Change,
+        has_context: bool,
+        request: impl FnOnce(Option<OpMask>) -> KeyRequest,
+    ) -> Submission {
+        let context = self.context.clone().filter(|(_, seen)| has_context && seen & !self.nodes[node].durable == 0);
+        self.record.coverage.count_if(context.is_some(), "write with a context");
+        let requests = vec![(key, request(context.as_ref().map(|(_, seen)| *seen)))];
+        let replaces = context.map_or(Replaces::Held, |(context, _)| Replaces::Seen(context));
+        Submission { entries: vec![(self.keys[key].clone(), change)], replaces, requests }
+    }
+
+    pub(super) fn submit(&mut self, node: usize, Submission { entries, replaces, requests }: Submission) -> Judgement {
+        let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
+        let (now, records) = self.nodes[node].with_staged(self.time, |records, now| {
+            let count = |key: &Key| records.siblings(key).map_or(0, |siblings| siblings.tally.records());
+            (now.0, self.keys.iter().map(count).sum::<u64>())
+        });
+        let MemberNode { held: past, is_old, .. } = self.nodes[node];
+        let is_old = is_old && self.layout.forms != Forms::OldInSecret;
+        let is_large = records > self.layout.max_removed_elements as u64;
+        let append = self.write(node, entries, replaces);
+        // A client of HTTP gets its results with the commit.
+        let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
+        let answers = if has_results { self.make_durable(node) } else { Vec::new() };
+        let results = answers.into_iter().rev().find_map(|answer| match answer {
+            Effect::Written { outcome: Ok(accepted), .. } => Some(accepted.results),
+            _ => None,
+        });
+        let results = results.flatten().unwrap_or_default();
+        for ((key, mut request), before) in requests.into_iter().zip(before) {
+            let has_entry = |append: &&Append| append.op.entries.iter().any(|entry| entry.key == self.keys[key]);
+            let written = append.as_ref().filter(has_entry).map(|append| &append.op);
+            match &mut request {
+                KeyRequest::Removal if written.is_none() => continue,
+                KeyRequest::Touch { is_missing, .. } => *is_missing = !results.missing.is_empty(),
+                KeyRequest::Add { sum, .. } if written.is_some() => {
+                    *sum = results.sums.first().map(|(_, sum)| *sum as i64)
+                }
+                _ => {}
+            }
+            let op = written.map(|op| OpIdentity { number: self.ops.len() - 1, dot: dot(op.dot), hlc: op.hlc.0 });
+            let execution = Execution { request, op, past, now, is_old, is_large };
+            self.say(|| format!("node{node}, k{key}: {execution:?}"));
+            let (name, oracle) = (&self.keys[key], &mut self.oracles[key]);
+            let outcome = self.nodes[node].with_staged(self.time, |records, _| {
+                self.record.say((self.time - super::BEGIN_MS) * 1_000, || ports::describe(records, name));
+                oracle.execute(&execution, &before, &|moment| ports::read(records, name, moment), &self.durable)
+            });
+            outcome.map_err(|violation| located(violation, node, name))?;
+        }
+        Ok(())
+    }
+
+    /// Stages a write, and returns its op if it has one.
+    fn write(&mut self, node: usize, entries: Vec<(Key, Change)>, replaces: Replaces) -> Option<Append> {
+        if entries.is_empty() {
+            return None;
+        }
+        let (member, write) = (&mut self.nodes[node], Write { entries, replaces, trace: None, once: None });
+        match member.feed(Input::Write { request: RequestId(0), write }, self.time).pop() {
+            Some(Effect::Written {
+                outcome: Err(WriteError::NotACounter { .. } | WriteError::NothingExpired), ..
+            }) => {
+                return None;
+            }
+            Some(refusal) => panic!("the write is valid, but {refusal:?}"),
+            None => {}
+        }
+        let append = member.staged.last().expect("an accepted write is staged").clone();
+        let op = format::op::decode(&format::op::encode(&append.op)).expect("as it was encoded");
+        self.ops.push((op.into(), member.held));
+        member.held |= 1 << (self.ops.len() - 1);
+        self.count_op(&append);
+        Some(append)
+    }
+
+    fn count_op(&mut self, append: &Append) {
+        let coverage = &mut self.record.coverage;
+        for entry in &append.op.entries {
+            for value in entry.value.iter().chain(entry.elements.iter().flat_map(|element| &element.value)) {
+                match value {
+                    Value::Part(part) if part.base.is_some() => coverage.count("part with a base"),
+                    Value::Part(part) if part.continues.is_some() => coverage.count("part on a plain number"),
+                    Value::Renewal(_) => coverage.count("renewal of a counter or collection"),
+                    Value::Tombstone => coverage.count("tombstone"),
+                    Value::Clearing => coverage.count("clearing"),
+                    _ => {}
+                }
+            }
+            let is_new = entry.meta.is_some();
+            let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());
+            for sibling in kept.filter(|_| is_new) {
+                coverage.count_if(matches!(sibling.value, Value::OldMap(_)), "elements over an old map");
+                coverage.count_if(matches!(sibling.value, Value::OldPart(_)), "new part beside an old one");
+            }
+        }
+    }
+}

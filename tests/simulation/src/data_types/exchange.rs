@@ -1,0 +1,115 @@
+//! What nodes get from each other: ops, answers with clocks and horizons, and whole states.
+
+use causeway_checker::data_types::{KeyRequest, OpMask};
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format;
+use causeway_protocol::format::state_transfer::StateHead;
+use causeway_protocol::replica::{Effect, Input, PeerState, Push, Replaces, RequestId, SendOrder, Statement};
+use causeway_protocol::types::Change;
+
+use super::clients::Submission;
+use super::{Judgement, Stage, bits};
+use crate::volume::StateBuilder;
+
+impl Stage {
+    pub(super) fn deliver(&mut self, from: usize, to: usize, choice: Option<usize>) -> Judgement {
+        let lacks = self.nodes[from].durable & !self.nodes[to].held;
+        if lacks == 0 {
+            return Ok(());
+        }
+        let chosen = choice.and_then(|choice| bits(lacks).nth(choice % lacks.count_ones() as usize));
+        self.push(from, to, chosen.map_or(lacks, |number| (self.ops[number].1 | 1 << number) & lacks));
+        // Sometimes the next write meets these ops while they are staged.
+        if choice.is_some_and(|choice| choice >= 48) { self.observe_staged(to) } else { self.commit(to) }
+    }
+
+    fn push(&mut self, from: usize, to: usize, ops: OpMask) {
+        let sender = &self.nodes[from];
+        let (SendOrder { push: digest, .. }, _) =
+            sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");
+        let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
+        let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
+        self.nodes[to].feed(Input::Push { request: RequestId(0), push }, self.time);
+        self.nodes[to].held |= ops;
+    }
+
+    pub(super) fn deliver_everywhere(&mut self) -> Judgement {
+        (0..self.nodes.len()).try_for_each(|node| self.commit(node))?;
+        (1..self.nodes.len()).try_for_each(|node| self.deliver(node, 0, None))?;
+        (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))
+    }
+
+    /// Lets a peer answer a node's digest. The digest that waits may be old, so the peer answers the next one, too.
+    fn hear(&mut self, node: usize, peer: usize) {
+        let link = self.nodes[node].link_to(peer);
+        for _ in 0..2 {
+            let Some((order, waits @ true)) = &mut self.nodes[node].pushes[link.0] else { return };
+            *waits = false;
+            // The replica would pause after a push that carried none of its ops. For it, they are still under way.
+            let carried = order.ops.iter().map(|range| range.origin.dot(range.last)).collect();
+            let push = Push { echo: None, ..order.push.clone() };
+            let answer = match self.nodes[peer].feed(Input::Push { request: RequestId(0), push }, self.time).pop() {
+                Some(Effect::Pushed { outcome: Ok(answer), .. }) => answer,
+                other => panic!("a peer answers a digest at once, but {other:?}"),
+            };
+            self.nodes[node].feed(Input::Answered { link, carried, answer }, self.time);
+        }
+    }
+
+    pub(super) fn hear_and_remove(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
+        for peer in (0..self.nodes.len()).filter(|peer| *peer != node && Some(*peer) != away) {
+            self.commit(peer)?;
+            if gets_ops {
+                self.deliver(peer, node, None)?;
+            }
+            self.hear(node, peer);
+        }
+        let member = &mut self.nodes[node];
+        member.replica.set_time(member.now(self.time));
+        let mut entries = member.volume.due_removals(&member.replica.view(), NodeId(node as u32));
+        // The garbage of a large collection takes several ops.
+        for (_, change) in &mut entries {
+            if let Change::RemoveExpired(names) = change {
+                names.truncate(self.layout.max_removed_elements);
+            }
+        }
+        let is_due = |key: &usize| entries.iter().any(|(due, _)| *due == self.keys[*key]);
+        let requests = (0..self.keys.len()).filter(is_due).map(|key| (key, KeyRequest::Removal)).collect();
+        let before = self.ops.len();
+        self.submit(node, Submission { entries, replaces: Replaces::Held, requests })?;
+        self.record.coverage.count_if(self.ops.len() > before && away.is_some(), "removal while a member is away");
+        self.commit(node)
+    }
+
+    /// Merges the sender's state in chunks of a few records, and leaves it to a later move to install it.
+    pub(super) fn begin_transfer(&mut self, from: usize, to: usize) {
+        let (sender, limit) = (&self.nodes[from], self.rng.usize(1..6));
+        let StateHead { vector, ancestry, .. } = sender.volume.head();
+        let mut builder = StateBuilder::begin(&self.nodes[to].volume, PeerState { vector, ancestry });
+        let (encoded, _) = sender.volume.chunk(None, usize::MAX);
+        for chunk in encoded.chunks(limit) {
+            let decode = |bytes| format::siblings::decode(bytes).expect("as it was encoded");
+            let records = chunk.iter().map(|(address, bytes)| (address.clone(), decode(bytes))).collect();
+            builder.put(records, chunk.last().map(|(address, _)| address));
+        }
+        builder.put(Vec::new(), None);
+        self.nodes[to].incoming = Some((builder, sender.durable));
+    }
+
+    /// Installs the state that a node has merged; if it has none, that of its neighbour.
+    pub(super) fn install(&mut self, node: usize) -> Judgement {
+        if self.nodes[node].incoming.is_none() {
+            self.begin_transfer((node + 1) % self.nodes.len(), node);
+        }
+        self.commit(node)?;
+        let member = &mut self.nodes[node];
+        let (builder, ops) = member.incoming.take().expect("it has just begun");
+        self.record
+            .coverage
+            .count_if(ops & !member.held != 0 && member.held & !ops != 0, "states with conflicts merged");
+        let installed = member.volume.install(builder);
+        member.feed(Input::Installed(installed.into()), self.time);
+        (member.durable, member.held) = (member.durable | ops, member.held | ops);
+        self.observe(node)
+    }
+}

@@ -1,0 +1,218 @@
+//! Simulates clients of the data types. The replicas, the keyspace, the formats and the merge of states are the real ones.
+//! There is no network: a [`Scenario`] says which node gets which op, and when. So a run is short and full of conflicts.
+//!
+//! After every change of a node, the checker's oracle judges what the node shows. At the end, every key is deleted or
+//! expires, and the nodes must remove all of its records.
+
+mod clients;
+mod exchange;
+mod member;
+mod ports;
+pub mod scenario;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use causeway_checker::data_types::{FOREVER, KeyOracle, Millis, OpMask, RedisCommand};
+use causeway_checker::{Report, Violation};
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::replica::{Effect, Op, Seed};
+use causeway_protocol::types::Key;
+use member::MemberNode;
+use scenario::{KeyCall, Layout, Move, Scenario};
+
+use crate::recorder::Record;
+
+/// The true time at which scenarios begin.
+const BEGIN_MS: Millis = 1_800_000_000_000;
+/// Longer than every time to live of a scenario, with its grace period.
+const MONTH_MS: Millis = 30 * 86_400_000;
+/// How often a node may have to remove records until none is left.
+const LAST_REMOVALS: usize = 16;
+
+type Judgement = Result<(), Violation>;
+
+struct Stage {
+    layout: Layout,
+    time: Millis,
+    nodes: Vec<MemberNode>,
+    keys: Vec<Key>,
+    oracles: Vec<KeyOracle>,
+    /// All ops in the order of their bits, each with the ops that its node had.
+    ops: Vec<(Arc<Op>, OpMask)>,
+    /// What the client of HTTP has seen.
+    context: Option<(CausalContext, OpMask)>,
+    /// From each moment on, the ops that are durable on some node. Empty once a clock or a volume was changed.
+    durable: Vec<(Millis, OpMask)>,
+    rng: fastrand::Rng,
+    record: Record,
+}
+
+/// Plays a scenario until its first violation. The same scenario gives the same record.
+pub fn play(scenario: &Scenario, traced: bool) -> (Record, Report) {
+    let mut stage = Stage::new(scenario, traced);
+    let outcome = catch_unwind(AssertUnwindSafe(|| stage.run(scenario)));
+    let violation = outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err);
+    let Stage { oracles, record, .. } = stage;
+    let checked = [
+        ("states, by all rules", oracles.iter().map(|oracle| oracle.exact_states).sum()),
+        ("states with conflicts of release 0.2.0", oracles.iter().map(|oracle| oracle.inexact_states).sum()),
+    ];
+    (record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
+}
+
+impl Stage {
+    fn new(Scenario { seed, layout, .. }: &Scenario, traced: bool) -> Self {
+        let mut rng = fastrand::Rng::with_seed(*seed);
+        let node = |index| MemberNode::new(index, *layout, Seed { boot: rng.u64(..), random: rng.u64(..) }, BEGIN_MS);
+        Self {
+            layout: *layout,
+            time: BEGIN_MS,
+            nodes: (0..layout.nodes).map(node).collect(),
+            keys: (0..layout.keys).map(|key| format!("k{key}").into()).collect(),
+            oracles: (0..layout.keys).map(|_| KeyOracle::default()).collect(),
+            ops: Vec::new(),
+            context: None,
+            durable: vec![(0, 0)],
+            rng,
+            record: Record::new(traced),
+        }
+    }
+
+    fn run(&mut self, scenario: &Scenario) -> Judgement {
+        self.say(|| format!("{:?}", scenario.layout));
+        for (pause, next) in &scenario.moves {
+            self.time += pause;
+            self.make(next)?;
+        }
+        self.record.length = (self.time - BEGIN_MS) * 1_000;
+        self.finish()
+    }
+
+    fn say(&mut self, line: impl FnOnce() -> String) {
+        self.record.say((self.time - BEGIN_MS) * 1_000, line);
+    }
+
+    fn make(&mut self, next: &Move) -> Judgement {
+        self.record.events += 1;
+        self.say(|| format!("--- {next:?}"));
+        match *next {
+            Move::Request { node, ref call, commits } => {
+                self.record.requests += 1;
+                self.request(node, call)?;
+                return if commits { self.commit(node) } else { Ok(()) };
+            }
+            Move::ReadContext(node) => {
+                let MemberNode { volume, durable, .. } = &self.nodes[node];
+                self.context = Some((CausalContext::of_state(volume.vector()), *durable));
+            }
+            Move::Deliver { from, to, choice } => self.deliver(from, to, choice)?,
+            Move::DeliverEverywhere => self.deliver_everywhere()?,
+            Move::Remove { node, away, gets_ops } => self.hear_and_remove(node, away, gets_ops)?,
+            Move::BeginTransfer { from, to } => self.begin_transfer(from, to),
+            Move::Install(node) => self.install(node)?,
+            Move::Restart(node) => self.restart(node)?,
+            Move::Copy(node) => self.nodes[node].copy = (self.nodes[node].volume.clone(), self.nodes[node].durable),
+            Move::Restore(node) => {
+                self.record.coverage.count("volume replaced");
+                self.durable.clear();
+                (self.nodes[node].volume, self.nodes[node].durable) = self.nodes[node].copy.clone();
+                self.restart(node)?;
+            }
+            Move::Clock(node, skew_ms) => {
+                self.record.faults += 1;
+                self.record.coverage.count("wall clock set");
+                self.durable.clear();
+                self.nodes[node].skew_ms = skew_ms;
+            }
+            Move::Upgrade(node) => self.nodes[node].set_old(false),
+        }
+        Ok(())
+    }
+
+    fn restart(&mut self, node: usize) -> Judgement {
+        self.record.faults += 1;
+        self.record.coverage.count_if(!self.nodes[node].staged.is_empty(), "staged ops lost");
+        let seed = Seed { boot: self.rng.u64(..), random: self.rng.u64(..) };
+        self.nodes[node].restart(self.layout, seed, self.time);
+        self.observe(node)
+    }
+
+    fn commit(&mut self, node: usize) -> Judgement {
+        if self.nodes[node].staged.is_empty() {
+            return Ok(());
+        }
+        self.make_durable(node);
+        self.observe(node)
+    }
+
+    /// Returns the answers that waited for the commit.
+    fn make_durable(&mut self, node: usize) -> Vec<Effect> {
+        let answers = self.nodes[node].commit(self.time);
+        if let Some((_, ops)) = self.durable.last() {
+            self.durable.push((self.time, ops | self.nodes[node].durable));
+        }
+        answers
+    }
+
+    /// Lets the oracle judge what a node's volume shows.
+    fn observe(&mut self, node: usize) -> Judgement {
+        let MemberNode { volume, durable, .. } = &self.nodes[node];
+        let at = (self.time - BEGIN_MS) * 1_000;
+        for (key, oracle) in self.keys.iter().zip(&mut self.oracles) {
+            let ops = || Vec::from_iter(bits(*durable));
+            self.record.say(at, || format!("node{node} has {:?}, {key}: {}", ops(), ports::describe(volume, key)));
+            let read = |moment| ports::read(volume, key, moment);
+            oracle.observe(*durable, &read).map_err(|violation| located(violation, node, key))?;
+        }
+        Ok(())
+    }
+
+    /// Lets the oracle judge what a node's next transaction would see.
+    fn observe_staged(&mut self, node: usize) -> Judgement {
+        let held = self.nodes[node].held;
+        self.nodes[node].with_staged(self.time, |records, _| {
+            self.keys.iter().zip(&mut self.oracles).try_for_each(|(key, oracle)| {
+                let read = |moment| ports::read(records, key, moment);
+                oracle.observe(held, &read).map_err(|violation| located(violation, node, key))
+            })
+        })
+    }
+
+    /// Heals everything, deletes what has no end, and lets one node remove the rest.
+    fn finish(&mut self) -> Judgement {
+        self.say(|| "--- everything is healed".to_owned());
+        for node in &mut self.nodes {
+            node.skew_ms = 0;
+            node.set_old(node.is_old && self.layout.forms == scenario::Forms::OldInSecret);
+        }
+        self.deliver_everywhere()?;
+        let last = self.rng.usize(0..self.layout.nodes);
+        for key in 0..self.keys.len() {
+            if ports::read(&self.nodes[last].volume, &self.keys[key], 0).http.iter().any(|value| value.end == FOREVER) {
+                self.request(last, &KeyCall::Commands(vec![(key, RedisCommand::Del)]))?;
+            }
+        }
+        self.commit(last)?;
+        for _ in 0..LAST_REMOVALS {
+            if self.nodes[last].volume.is_empty() {
+                break;
+            }
+            self.time += MONTH_MS;
+            self.hear_and_remove(last, None, true)?;
+        }
+        self.deliver_everywhere()?;
+        let Some(node) = self.nodes.iter().position(|node| !node.volume.is_empty()) else { return Ok(()) };
+        let message = format!("node{node} keeps records, although all values were deleted or have expired");
+        Err(Violation { property: "nothing-stays", events: Vec::new(), message })
+    }
+}
+
+/// Iterates over the numbers of the ops in a set, in an order in which they can be delivered.
+fn bits(ops: OpMask) -> impl Iterator<Item = usize> {
+    (0..(OpMask::BITS - ops.leading_zeros()) as usize).filter(move |number| ops >> number & 1 == 1)
+}
+
+fn located(violation: Violation, node: usize, key: &str) -> Violation {
+    Violation { message: format!("node{node}, {key}: {}", violation.message), ..violation }
+}

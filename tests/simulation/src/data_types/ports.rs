@@ -1,0 +1,160 @@
+//! What the two ports make of the records, in the checker's own types. Commands use the keyspace as the Redis port does.
+
+use causeway_checker::data_types::{
+    Datum, FOREVER, Millis, NAMES, Reading, Readings, RedisCommand, RedisReply, Scalar, ValueKind,
+};
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::{
+    CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, NameRange, ShownValue,
+    Ttl, whole_number,
+};
+
+pub(super) const LIMITS: KeyspaceLimits =
+    KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 10, op_keys: 100, op_bytes: 1 << 20 };
+
+/// The second is too long for an address.
+const ELEMENT_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], b"\xff", b"a"];
+
+const READABLE: &str = "nothing damages simulated records";
+
+pub(super) fn bytes(scalar: Scalar) -> Vec<u8> {
+    match scalar {
+        Scalar::Number(number) => number.to_string().into_bytes(),
+        Scalar::Text(id) => [&b"t"[..], &id.to_be_bytes()].concat(),
+        Scalar::Member => Vec::new(),
+    }
+}
+
+fn scalar(bytes: &[u8]) -> Scalar {
+    match *bytes {
+        [] => Scalar::Member,
+        [b't', a, b, c, d] => Scalar::Text(u32::from_be_bytes([a, b, c, d])),
+        _ => Scalar::Number(whole_number(bytes).expect("no client wrote such bytes")),
+    }
+}
+
+fn string(value: &ShownValue) -> Scalar {
+    if let ShownValue::Counter(sum) = value { Scalar::Number(*sum as i64) } else { scalar(&value.bytes()) }
+}
+
+pub(super) fn ttl(ms: Millis) -> Ttl {
+    if ms == FOREVER { Ttl::Unlimited } else { Ttl::Millis(ms) }
+}
+
+fn collection_type(kind: ValueKind) -> CollectionType {
+    if kind == ValueKind::Set { CollectionType::Set } else { CollectionType::Hash }
+}
+
+fn collection(kind: CollectionType, len: u64, found: impl Iterator<Item = Element>) -> Datum {
+    let mut elements = [None; NAMES];
+    for Element { name, value, .. } in found {
+        let index = ELEMENT_NAMES.iter().position(|known| **known == *name).expect("no client wrote such a name");
+        assert!(elements[index].replace(scalar(&value)).is_none(), "an element is listed twice");
+    }
+    let kind = if kind == CollectionType::Set { ValueKind::Set } else { ValueKind::Hash };
+    Datum::Collection { kind, len: len as usize, elements }
+}
+
+/// Reads a key on both ports. HTTP reads the elements in reverse.
+pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> Readings {
+    let redis = read_whole(&Keyspace::new(records, LIMITS, WallMs(now)), key).expect(READABLE);
+    let mut http = Vec::new();
+    for sibling in records.siblings(key).expect(READABLE).show(WallMs(now)).iter() {
+        let datum = match &sibling.value {
+            ShownValue::String(_) => Datum::Plain(string(&sibling.value)),
+            ShownValue::Counter(sum) => Datum::Counter(*sum as i64),
+            ShownValue::Collection(it) if it.is_empty(key, records).expect(READABLE) => continue,
+            ShownValue::Collection(it) => {
+                let elements = it.elements(key, records, &NameRange::of(it.kind).reversed()).flatten();
+                collection(it.kind, it.len(key, records).expect(READABLE), elements)
+            }
+        };
+        http.push(Reading { datum, end: sibling.expiry.at.0 });
+    }
+    http.sort_unstable();
+    Readings { redis, http }
+}
+
+fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<Reading>, KeyspaceError> {
+    let Some(item) = keys.get(key)? else { return Ok(None) };
+    let datum = match item.collection().map(|it| it.kind) {
+        Some(kind) => collection(kind, keys.len(key, kind)?, keys.elements(key, kind, &NameRange::of(kind))?.flatten()),
+        None => Datum::Plain(string(&item.value)),
+    };
+    Ok(Some(Reading { datum, end: item.life.end(keys.now()).map_or(FOREVER, |end| end.0) }))
+}
+
+/// Describes what a key shows before any end, and its records.
+pub(super) fn describe(records: &dyn KeyStates, key: &str) -> String {
+    let elements = records.elements(key, &NameRange::ALL).flatten();
+    let elements =
+        elements.map(|(name, record)| (format!("{:?}", &name.as_bytes()[..name.as_bytes().len().min(2)]), record));
+    let mut text = format!("{:?}", read(records, key, 0));
+    for (address, record) in records.siblings(key).map(|record| (key.to_owned(), record)).into_iter().chain(elements) {
+        for it in record.iter() {
+            let dot = crate::recorder::short_dot(it.dot);
+            text += &format!("\n{:16}{address} {dot} {:?} {:?} {:?} {:?}", "", it.hlc, it.value, it.expiry, it.meta);
+        }
+    }
+    text
+}
+
+pub(super) fn execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> RedisReply {
+    match try_execute(keys, key, command) {
+        Ok(reply) => reply,
+        Err(KeyspaceError::WrongType) => RedisReply::WrongType,
+        Err(error) => panic!("the commands are valid and small, but {error:?}"),
+    }
+}
+
+fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Result<RedisReply, KeyspaceError> {
+    let value_of = |item: &Option<Item>| item.as_ref().map(|item| string(&item.value));
+    let element = |keys: &Keyspace<'_>, kind, name: usize| {
+        keys.element(key, collection_type(kind), ELEMENT_NAMES[name]).map(|value| value.as_deref().map(scalar))
+    };
+    Ok(match command {
+        RedisCommand::Set { value, ttl: given, only_if_absent } => {
+            let old = keys.get(key)?;
+            let writes = old.is_none() || !only_if_absent;
+            if writes {
+                keys.set(key, &bytes(value), given.map_or(Life::kept(old.as_ref()), |ms| Life::For(ttl(ms))))?;
+            }
+            RedisReply::Flag(writes)
+        }
+        RedisCommand::IncrBy(amount) => match keys.string(key)? {
+            old if matches!(value_of(&old), Some(Scalar::Text(_))) => RedisReply::NotANumber,
+            old => {
+                keys.add(key, old, amount.into())?;
+                RedisReply::Value(value_of(&keys.get(key)?))
+            }
+        },
+        RedisCommand::GetDel => {
+            let old = value_of(&keys.string(key)?);
+            old.map(|_| keys.delete(key)).transpose()?;
+            RedisReply::Value(old)
+        }
+        RedisCommand::Del => RedisReply::Flag(keys.delete(key)?),
+        RedisCommand::Expire(ms) => renew(keys, key, Ttl::Millis(ms))?,
+        RedisCommand::Persist => renew(keys, key, Ttl::Unlimited)?,
+        RedisCommand::Put(kind, name, value) => {
+            RedisReply::Flag(keys.put_element(key, collection_type(kind), ELEMENT_NAMES[name], &bytes(value))?)
+        }
+        RedisCommand::Remove(kind, name) => {
+            RedisReply::Flag(keys.remove_element(key, collection_type(kind), ELEMENT_NAMES[name])?)
+        }
+        RedisCommand::HIncrBy(name, amount) => match element(keys, ValueKind::Hash, name)? {
+            Some(Scalar::Text(_)) => RedisReply::NotANumber,
+            _ => {
+                keys.add_to_field(key, ELEMENT_NAMES[name], amount.into())?;
+                RedisReply::Value(element(keys, ValueKind::Hash, name)?)
+            }
+        },
+        RedisCommand::Get(kind, name) => RedisReply::Value(element(keys, kind, name)?),
+        RedisCommand::Read => RedisReply::Whole(read_whole(keys, key)?),
+    })
+}
+
+fn renew(keys: &mut Keyspace<'_>, key: &str, ttl: Ttl) -> Result<RedisReply, KeyspaceError> {
+    let item = keys.get(key)?.filter(|item| ttl != Ttl::Unlimited || item.life.end(keys.now()).is_some());
+    Ok(RedisReply::Flag(item.map(|item| keys.renew(key, item.value, ttl)).transpose()?.is_some()))
+}

@@ -1,0 +1,326 @@
+//! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
+
+use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Scalar, ValueKind};
+use fastrand::Rng;
+
+use crate::schedule::pick;
+
+const MINUTE: Millis = 60_000;
+const DAY: Millis = 24 * 60 * MINUTE;
+
+/// Each increment has one of the bits below this one, and written numbers have only higher bits.
+const BASE_BIT: u32 = 48;
+
+/// Errors of wall clocks: within the minute in which clocks agree, just beyond it, and far beyond it.
+const SKEWS_MS: [i64; 6] = [0, 700, 9_000, 45_000, 90_000, 86_400_000];
+
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    pub seed: u64,
+    pub layout: Layout,
+    /// Each move, after the milliseconds that pass before it.
+    pub moves: Vec<(Millis, Move)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    pub nodes: usize,
+    pub keys: usize,
+    pub max_removed_elements: usize,
+    pub forms: Forms,
+}
+
+/// Which forms the nodes write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Forms {
+    New,
+    /// Those of release 0.2.0, until each node is upgraded.
+    OldAtFirst,
+    /// Those of release 0.2.0, and the oracle does not know. It must find their faults.
+    OldInSecret,
+}
+
+/// Numbers are nodes, unless they have a name.
+#[derive(Clone, Debug)]
+pub enum Move {
+    /// Unless the node `commits`, the op stays staged until its next commit.
+    Request {
+        node: usize,
+        call: KeyCall,
+        commits: bool,
+    },
+    /// The client of HTTP reads at a node, and keeps the context.
+    ReadContext(usize),
+    /// `choice` selects one of the ops that the receiver lacks. It gets that op and those that it depends on.
+    Deliver {
+        from: usize,
+        to: usize,
+        choice: Option<usize>,
+    },
+    DeliverEverywhere,
+    /// The node asks its peers, but for the one that is `away`, for their clocks and ops. Then it removes what is due.
+    Remove {
+        node: usize,
+        away: Option<usize>,
+        gets_ops: bool,
+    },
+    BeginTransfer {
+        from: usize,
+        to: usize,
+    },
+    Install(usize),
+    Restart(usize),
+    Copy(usize),
+    /// Starts the node on its copy, or on an empty volume if it has none.
+    Restore(usize),
+    Clock(usize, i64),
+    Upgrade(usize),
+}
+
+/// A client's request. Numbers are keys.
+#[derive(Clone, Debug)]
+pub enum KeyCall {
+    /// A pipeline or a `MULTI`.
+    Commands(Vec<(usize, RedisCommand)>),
+    /// `SET … EX` of the bytes that the key holds, if it holds only a string.
+    SetAgain(usize, Millis),
+    Put {
+        key: usize,
+        value: Scalar,
+        ttl: Millis,
+        has_context: bool,
+    },
+    Delete {
+        key: usize,
+        has_context: bool,
+    },
+    Touch(usize, Millis),
+    Add(usize, i64, Option<Millis>),
+}
+
+/// What clients mostly do with a key.
+#[derive(Clone, Copy)]
+enum KeyUsage {
+    String,
+    Counter,
+    Hash,
+    HashOfCounters,
+    Set,
+    Mixed,
+}
+
+struct Generator {
+    rng: Rng,
+    layout: Layout,
+    usages: Vec<KeyUsage>,
+    names: usize,
+    /// All durations are multiples of this. If it is large, ends and writes often have the same time.
+    unit: Millis,
+    has_ends: bool,
+    has_http: bool,
+    has_wrong_clocks: bool,
+    has_restores: bool,
+    has_transfers: bool,
+    longest_pause: Millis,
+    /// How many of 100 moves are requests.
+    requests: u8,
+    increments: u32,
+    values: u32,
+}
+
+pub fn generate(seed: u64) -> Scenario {
+    let forms = if seed % 8 == 7 { Forms::OldAtFirst } else { Forms::New };
+    generate_with(seed, forms)
+}
+
+pub fn generate_with(seed: u64, forms: Forms) -> Scenario {
+    let mut generator = Generator::new(seed, forms);
+    let count = generator.rng.usize(16..40);
+    let mut moves = Vec::with_capacity(2 * count);
+    if forms == Forms::OldAtFirst {
+        generator.old_phase(&mut moves);
+    }
+    moves.extend((0..count).map(|_| (generator.pause(), generator.any_move())));
+    Scenario { seed, layout: generator.layout, moves }
+}
+
+impl Scenario {
+    /// Drops all moves but those at these indices, which keep their times.
+    pub fn keep_only(&mut self, places: &[usize]) {
+        let mut waited = 0;
+        for (place, (pause, kept)) in std::mem::take(&mut self.moves).into_iter().enumerate() {
+            waited += pause;
+            self.moves.extend(places.contains(&place).then(|| (std::mem::take(&mut waited), kept)));
+        }
+    }
+}
+
+impl Generator {
+    fn new(seed: u64, forms: Forms) -> Self {
+        use KeyUsage::{Counter, Hash, HashOfCounters, Mixed, Set, String};
+        let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
+        let layout = Layout {
+            nodes: *pick(&mut rng, &[2, 3, 3, 3, 3, 4]),
+            keys: *pick(&mut rng, &[1, 1, 1, 2]),
+            max_removed_elements: *pick(&mut rng, &[1, 2, 10_000, 10_000, 10_000, 10_000]),
+            forms,
+        };
+        let usages = [String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed];
+        Self {
+            usages: (0..layout.keys).map(|_| *pick(&mut rng, &usages)).collect(),
+            names: rng.usize(2..=NAMES),
+            unit: *pick(&mut rng, &[1, 1, 1_000]),
+            has_ends: rng.u8(0..4) > 0,
+            has_http: rng.u8(0..3) == 0,
+            has_wrong_clocks: rng.u8(0..4) == 0,
+            has_restores: rng.u8(0..3) == 0,
+            has_transfers: rng.bool(),
+            longest_pause: *pick(&mut rng, &[10_000, 10_000, 5 * MINUTE, 5 * MINUTE, 2 * DAY, 10 * DAY]),
+            requests: rng.u8(40..70),
+            increments: 0,
+            values: 0,
+            layout,
+            rng,
+        }
+    }
+
+    /// Mostly, the old release stored its data without conflicts, so that the five rules hold on top of it.
+    fn old_phase(&mut self, moves: &mut Vec<(Millis, Move)>) {
+        let is_orderly = self.rng.u8(0..4) > 0;
+        for _ in 0..self.rng.usize(2..8) {
+            moves.push((self.pause(), self.any_move()));
+            moves.extend(is_orderly.then_some((0, Move::DeliverEverywhere)));
+        }
+        for node in 0..self.layout.nodes {
+            moves.push((0, Move::Upgrade(node)));
+            if !is_orderly {
+                moves.push((self.pause(), self.any_move()));
+            }
+        }
+    }
+
+    fn duration(&mut self, longest: Millis) -> Millis {
+        self.rng.u64(0..=longest / self.unit) * self.unit
+    }
+
+    fn pause(&mut self) -> Millis {
+        let longest = if self.rng.u8(0..10) == 0 { self.longest_pause } else { 1_000 };
+        self.duration(longest)
+    }
+
+    fn any_move(&mut self) -> Move {
+        let nodes = self.layout.nodes;
+        let node = self.rng.usize(0..nodes);
+        let other = (node + self.rng.usize(1..nodes)) % nodes;
+        if self.rng.u8(0..100) < self.requests {
+            return Move::Request { node, call: self.call(), commits: self.rng.u8(0..5) > 0 };
+        }
+        match self.rng.u8(0..32) {
+            0..2 => Move::DeliverEverywhere,
+            2..7 => Move::Remove { node, away: self.rng.bool().then_some(other), gets_ops: self.rng.u8(0..4) > 0 },
+            7 => Move::Restart(node),
+            8..10 if self.has_transfers => Move::BeginTransfer { from: other, to: node },
+            10..13 if self.has_transfers => Move::Install(node),
+            13 if self.has_restores => Move::Copy(node),
+            14 | 15 if self.has_restores => Move::Restore(node),
+            16..20 if self.has_wrong_clocks => {
+                Move::Clock(node, pick(&mut self.rng, &SKEWS_MS) * pick(&mut self.rng, &[-1, 1]))
+            }
+            20..23 if self.has_http => Move::ReadContext(node),
+            _ => Move::Deliver { from: other, to: node, choice: self.rng.bool().then(|| self.rng.usize(0..64)) },
+        }
+    }
+
+    fn ttl(&mut self) -> Millis {
+        match self.rng.u8(0..6) {
+            _ if !self.has_ends => FOREVER,
+            0 => FOREVER,
+            1 => self.unit + self.duration(self.longest_pause),
+            2 | 3 => self.unit + self.duration(15_000),
+            _ => self.unit + self.duration(3_000),
+        }
+    }
+
+    fn amount(&mut self) -> i64 {
+        // The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
+        let is_certain = !self.has_ends && !self.has_http && self.layout.max_removed_elements >= NAMES;
+        if is_certain && self.rng.u8(0..8) == 0 {
+            return 0;
+        }
+        self.increments += 1;
+        pick(&mut self.rng, &[1, 1, -1]) << (self.increments - 1)
+    }
+
+    fn value(&mut self, numbers_of_8: u8) -> Scalar {
+        self.values += 1;
+        match self.rng.u8(0..8) < numbers_of_8 {
+            true => Scalar::Number(i64::from(self.values) << BASE_BIT),
+            false => Scalar::Text(self.values),
+        }
+    }
+
+    fn usage(&mut self, key: usize) -> KeyUsage {
+        let usage = match self.usages[key] {
+            KeyUsage::Mixed => {
+                *pick(&mut self.rng, &[KeyUsage::String, KeyUsage::Counter, KeyUsage::HashOfCounters, KeyUsage::Set])
+            }
+            usage => usage,
+        };
+        match usage {
+            KeyUsage::Counter if self.increments >= BASE_BIT - 2 => KeyUsage::String,
+            KeyUsage::HashOfCounters if self.increments >= BASE_BIT - 2 => KeyUsage::Hash,
+            usage => usage,
+        }
+    }
+
+    fn call(&mut self) -> KeyCall {
+        let key = self.rng.usize(0..self.layout.keys);
+        if self.has_http && self.rng.bool() {
+            let (ttl, has_context) = (self.ttl(), self.rng.bool());
+            match (self.usage(key), self.rng.u8(0..8)) {
+                (_, 0) => return KeyCall::Delete { key, has_context },
+                (_, 1) => return KeyCall::Touch(key, ttl),
+                (_, 2) | (KeyUsage::String, _) => return KeyCall::Put { key, value: self.value(5), ttl, has_context },
+                (KeyUsage::Counter, choice) => return KeyCall::Add(key, self.amount(), (choice == 3).then_some(ttl)),
+                _ => {}
+            }
+        }
+        if matches!(self.usages[key], KeyUsage::String) && self.has_ends && self.rng.u8(0..5) == 0 {
+            return KeyCall::SetAgain(key, self.unit + self.duration(15_000));
+        }
+        let count = *pick(&mut self.rng, &[1, 1, 1, 1, 2, 2, 3, 5]);
+        let command = |_| {
+            let key = if self.rng.u8(0..4) == 0 { self.rng.usize(0..self.layout.keys) } else { key };
+            (key, self.command(key, count > 1))
+        };
+        KeyCall::Commands((0..count).map(command).collect())
+    }
+
+    fn command(&mut self, key: usize, may_read: bool) -> RedisCommand {
+        let (usage, name) = (self.usage(key), self.rng.usize(0..self.names));
+        let kind = if matches!(usage, KeyUsage::Set) { ValueKind::Set } else { ValueKind::Hash };
+        match (usage, self.rng.u8(0..20)) {
+            (_, 0) => RedisCommand::Del,
+            (_, 1..5) if self.has_ends => match self.ttl() {
+                FOREVER => RedisCommand::Persist,
+                ttl => RedisCommand::Expire(ttl),
+            },
+            (_, 5 | 6) if may_read => RedisCommand::Read,
+            (KeyUsage::String | KeyUsage::Counter, 7) => RedisCommand::GetDel,
+            (KeyUsage::String, _) => self.set(2),
+            (KeyUsage::Counter, 8..12) => self.set(7),
+            (KeyUsage::Counter, _) => RedisCommand::IncrBy(self.amount()),
+            (_, 7) if may_read => RedisCommand::Get(kind, name),
+            (_, 8..12) => RedisCommand::Remove(kind, name),
+            (KeyUsage::Set, _) => RedisCommand::Put(kind, name, Scalar::Member),
+            (KeyUsage::Hash, _) => RedisCommand::Put(kind, name, self.value(2)),
+            (_, 12 | 13) => RedisCommand::Put(kind, name, self.value(7)),
+            (_, _) => RedisCommand::HIncrBy(name, self.amount()),
+        }
+    }
+
+    fn set(&mut self, numbers_of_8: u8) -> RedisCommand {
+        let ttl = (self.rng.u8(0..6) > 0).then(|| if self.rng.u8(0..3) == 0 { FOREVER } else { self.ttl() });
+        RedisCommand::Set { value: self.value(numbers_of_8), ttl, only_if_absent: self.rng.u8(0..3) == 0 }
+    }
+}
