@@ -13,7 +13,8 @@ use super::generator::Generator;
 use crate::support::random::Random;
 use crate::support::{PATIENCE, free_ports, until};
 
-const EPISODES: usize = 130;
+const COMMANDS: usize = 100_000;
+const MAX_DIFFERENCES: usize = 20;
 const ROUNDS: usize = 20;
 
 struct Servers {
@@ -72,14 +73,17 @@ fn shape(reply: &Value) -> Value {
 }
 
 /// Removes from a reply what Redis does not promise.
-fn normalized(name: &str, reply: &Value) -> Value {
-    match name {
+fn normalized(command: &str, reply: &Value) -> Value {
+    match &*name_of(command) {
         _ if is_error(reply) || reply == "+QUEUED" => reply.clone(),
-        "keys" | "hkeys" | "hvals" => json!([shape(reply), sorted(reply, 1)]),
+        "spop" if command.contains("urn") => shape(reply),
+        "keys" | "hkeys" | "hvals" | "smembers" | "sinter" | "sunion" | "sdiff" | "spop" => {
+            json!([shape(reply), sorted(reply, 1)])
+        }
         "hgetall" => json!([shape(reply), sorted(reply, 2)]),
-        "scan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
+        "scan" | "sscan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
         "hscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
-        "hrandfield" | "randomkey" | "time" | "hello" | "command" | "info" => shape(reply),
+        "hrandfield" | "srandmember" | "randomkey" | "time" | "hello" | "command" | "info" => shape(reply),
         "client" if reply.is_number() => shape(reply),
         _ => reply.clone(),
     }
@@ -96,7 +100,7 @@ fn agree(command: &str, ours: &Value, theirs: &Value) -> bool {
         {
             ours.abs_diff(theirs) / per_second <= 4 * PATIENCE.as_secs()
         }
-        _ => normalized(&name, ours) == normalized(&name, theirs),
+        _ => normalized(command, ours) == normalized(command, theirs),
     }
 }
 
@@ -131,7 +135,10 @@ async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let mut generator = Generator::new(Random::seed("differential"));
     let (mut succeeded, mut differences, mut sent) = (BTreeSet::new(), Vec::new(), 0);
-    for episode in 0..EPISODES {
+    for episode in 0.. {
+        if sent >= COMMANDS || differences.len() == MAX_DIFFERENCES {
+            break;
+        }
         let mut clients = servers.clients();
         let mut rounds = vec![vec![format!("hello {}", 2 + episode % 2), "flushall".to_owned()]];
         rounds.extend((0..ROUNDS).map(|_| generator.commands()));
@@ -186,6 +193,7 @@ async fn unusual_bytes_get_the_replies_of_redis() {
         "HSET e '' ''\nHGETALL e\nHDEL e ''",
         "SET a 1 PXAT 1\nGET a\nSET a 2\nGETEX a EXAT 1\nEXISTS a",
         "INCRBYFLOAT f 0.1\nINCRBYFLOAT f 0.2\nINCRBYFLOAT f 10.2\nINCRBYFLOAT g 1e-20\nINCRBYFLOAT g 1e22",
+        "SADD m ''\nSMOVE m m ''\nSMOVE m n ''\nEXISTS m\nSRANDMEMBER n -2\nSPOP n\nEXISTS n",
         "HSET h a 1\nHDEL h a\nWATCH h\nDEL h\nMULTI\nEXEC",
     ];
     let mut differences = Vec::new();

@@ -7,6 +7,7 @@ use crate::support::random::Random;
 /// words, and a capital letter is a [placeholder](Generator::word).
 ///
 /// Fractions have a key of their own: Redis shows the rounding errors of its binary arithmetic, and the node does not.
+/// So have random pops: all members of `urn` differ, so its size is the same on both servers.
 const FORMS: &str = "
     set K V, set K V [nx|xx|get|keepttl|ex+S|px+M|exat+U|pxat+W], set K V ex+S|exat+U|pxat+W,
     get|getdel|strlen|type K, setnx|getset|append K V, setex K S V, psetex K M V,
@@ -17,10 +18,19 @@ const FORMS: &str = "
     expire+K+S|pexpire+K+M [nx|xx|gt|lt], expireat+K+U|pexpireat+K+W [nx|xx|gt|lt], expire+K+S|pexpireat+K+W,
     persist K, ttl|pttl|expiretime|pexpiretime K, hset|hmset K F V [F+V], hset K F V, hsetnx K F V,
     hget|hexists|hstrlen K F, hmget K F [F], hdel K F [F], hgetall|hkeys|hvals|hlen K, hincrby K F N,
-    hrandfield K, hrandfield K 0|1|9|-3|x|-9223372036854775808 [withvalues], hscan K 0|0|x [match+P|count+N|type+hash],
-    scan 0|0|x count 999 [match+P|type+string|type+hash|type+list|count+0|count+x], keys P,
+    hrandfield K, hrandfield K 0|1|9|-3|x|-9223372036854775808 [withvalues], 
+    hscan K 0|0|x count 999 [match+P|count+0|count+x|type+hash],
+    scan 0|0|x count 999 [match+P|type+string|type+hash|type+set|type+list|count+0|count+x], keys P,
+    srem G E [E], scard|smembers G, smembers G, sismember G E, smismember G E [E], sinter|sunion|sdiff G [G],
+    sinterstore|sunionstore|sdiffstore G G [G], sintercard 1+G|2+G+G|3+G+G+G|2+G+G|0+G|-1+G|9+G|x+G [limit+N|limit+1],
+    srandmember G, srandmember G 0|1|2|99|-3|x|-9223372036854775808, spop G 0|99|-1|x|99+99,
+    sscan G 0|0|x count 999 [match+P|count+0|count+x|type+set], sadd urn Q Q [Q], spop+urn|spop+urn+2|scard+urn,
+    rename|renamenx G G, copy G G [replace|db+D], move G D, expire G S, type|ttl|del G,
     dbsize|randomkey|time|readonly|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
     wait+0+0|wait+x+0|wait+0+-1|wait+0+x|auth+default+x|nothing+a+b";
+
+/// Commands that never follow a `WATCH`. If they add a member that exists, only the node takes that for a change.
+const ADDING_FORMS: &str = "sadd G E [E], sadd G E E E [E], sadd G E, smove G G E";
 
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
@@ -30,16 +40,22 @@ const SESSION_FORMS: &str = "
 pub(super) struct Generator {
     random: Random,
     lives: u64,
+    members: u64,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed), lives: 0 }
+        Self { random: Random::new(seed), lives: 0, members: 0 }
     }
 
     /// Returns commands to send at once: one, a pipeline, or a transaction.
     pub(super) fn commands(&mut self) -> Vec<String> {
-        let mut commands: Vec<_> = (0..=self.random.below(8)).map(|_| self.command(FORMS)).collect();
+        let count = 1 + self.random.below(8);
+        let command = |_| {
+            let forms = if self.random.percent(12) { ADDING_FORMS } else { FORMS };
+            self.command(forms)
+        };
+        let mut commands: Vec<_> = (0..count).map(command).collect();
         match self.random.below(10) {
             0..3 => commands.truncate(1),
             3 => commands.insert(0, self.command(SESSION_FORMS)),
@@ -51,7 +67,7 @@ impl Generator {
                 commands.push(self.expand("exec|exec|exec|exec|discard"));
                 if self.random.percent(30) {
                     // With two commands, a key could come and go. Only Redis would notice that.
-                    commands.splice(..0, [self.expand("watch K [K]"), self.command(FORMS)]);
+                    commands.splice(..0, [self.expand("watch K|G [K|G]"), self.command(FORMS)]);
                 }
             }
             _ => {}
@@ -63,6 +79,8 @@ impl Generator {
         let form = self.choose(forms, ',');
         let command = self.expand(form);
         match self.random.below(40) {
+            // Another number of words could leave different members on the two servers.
+            _ if form.contains("spop") || form.contains("urn") => command,
             0 => format!("{command} junk"),
             1 if command.contains(' ') && !command.to_lowercase().starts_with("command") => {
                 command.rsplit_once(' ').unwrap().0.to_owned()
@@ -85,8 +103,15 @@ impl Generator {
     fn word(&mut self, word: &str) -> String {
         let choices = match word {
             "K" => "a a b b ab c] é",
-            "V" | "N" | "R" if self.random.percent(5) => EMPTY,
-            "V" | "F" if self.random.percent(5) => BINARY,
+            "G" => "s s s t t t u a b",
+            "V" | "N" | "R" | "E" if self.random.percent(5) => EMPTY,
+            "V" | "F" | "E" if self.random.percent(5) => BINARY,
+            "F" | "E" if self.random.percent(5) => return "long".repeat(300) + self.choose("a b", ' '),
+            "E" => "a a b ab 1 2 -7 007",
+            "Q" => {
+                self.members += 1;
+                return self.members.to_string();
+            }
             "V" => "0 1 -7 41 007 text text grüß 9223372036854775807 -9223372036854775808",
             "F" => "a a b ab",
             "N" => "0 1 2 5 -1 -2 -9 +1 01 -0 1.0 x 9223372036854775807 -9223372036854775808 9223372036854775808",
@@ -105,7 +130,7 @@ impl Generator {
                     .map(|_| self.choose(r"* * * ? a a b c [ [ ] ] ^ a-c \", ' '))
                     .collect();
             }
-            "float" | "default" => word,
+            "float" | "urn" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),
             _ => word,
         };
