@@ -1,7 +1,7 @@
 //! Values that expire, on three processes whose clocks jump. With a time to live of an hour, a value is hidden after one
 //! hour and removed after two.
 
-pub(super) mod clocks;
+pub(crate) mod clocks;
 
 use std::time::{Duration, SystemTime};
 

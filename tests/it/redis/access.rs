@@ -82,6 +82,36 @@ async fn scopes_and_prefixes_hold() {
 }
 
 #[tokio::test]
+async fn set_commands_need_all_their_keys_and_scopes() {
+    let shop = issue(&["shop", "--scope", "read,write", "--prefix", "in/"]);
+    let [reader, writer] = ["read", "write"].map(|scope| issue(&[scope, "--scope", scope]));
+    let (node, _file) = node_with(&[&shop, &reader, &writer]).await;
+    let [mut shop, mut reader, mut writer] = [shop, reader, writer].map(|issued| client_with(&node, &issued));
+    writer.call("SADD in/a x y; SADD in/b y z; SADD out x y; SREM out y");
+    let reads = "SCARD #, SISMEMBER # x, SMISMEMBER # x y, SMEMBERS #, SRANDMEMBER #, SSCAN # 0, SINTER # # #, \
+        SUNION # # #, SDIFF # # #, SINTERCARD 3 # # # LIMIT 1";
+    let updates = "SPOP #, SMOVE # # x, SINTERSTORE # # #, SUNIONSTORE # # #, SDIFFSTORE # # #";
+    let writes = "SADD # new, SREM # x";
+    for form in [reads, updates, writes].iter().flat_map(|forms| forms.split(", ")) {
+        // A missing key must not end a command before it has checked the others.
+        for inside in ["in/a", "in/missing"] {
+            for place in 0..form.matches('#').count() {
+                let command = form.replacen('#', inside, place).replacen('#', "out", 1).replace('#', inside);
+                shop.expect_error(&command, "-NOPERM");
+            }
+        }
+    }
+    for (client, refused) in [(&mut reader, [updates, writes]), (&mut writer, [reads, updates])] {
+        for form in refused.iter().flat_map(|forms| forms.split(", ")) {
+            client.expect_error(&form.replace('#', "in/a"), "-NOPERM");
+        }
+    }
+    reader.expect("KEYS *; SMEMBERS in/a; SMEMBERS out", json!([["in/a", "in/b", "out"], ["x", "y"], ["x"]]));
+    let allowed = "SINTERCARD 2 in/a in/b LIMIT 5; SUNIONSTORE in/c in/a in/b; SMOVE in/a in/b x; SADD in/a out";
+    shop.expect(allowed, json!([1, 3, 1, 1]));
+}
+
+#[tokio::test]
 async fn a_node_with_a_certificate_speaks_only_tls() {
     let (directory, authority) = (TempDir::new().unwrap(), Authority::new("one"));
     let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);

@@ -11,7 +11,7 @@ use redis_protocol::resp3::types::OwnedFrame as Frame3;
 use redis_protocol::{resp2, resp3};
 use serde_json::{Value, json};
 
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, until};
 
 /// Words that stand for other bytes, as they do in inline commands.
 pub(super) const EMPTY: &str = r#""""#;
@@ -53,14 +53,33 @@ impl<S: Read + Write> Client<S> {
     }
 
     #[track_caller]
-    pub(super) fn expect(&mut self, commands: &str, replies: Value) {
+    pub(crate) fn expect(&mut self, commands: &str, replies: Value) {
         assert_eq!(Value::from(self.pipeline(commands)), replies, "{commands:.200}");
     }
 
     /// Expects that the last command gets an error with this text in it.
     #[track_caller]
-    pub(super) fn expect_error(&mut self, commands: &str, text: &str) {
+    pub(crate) fn expect_error(&mut self, commands: &str, text: &str) {
         assert_error(&self.pipeline(commands).pop().unwrap(), text);
+    }
+
+    /// Returns the node's cluster time in milliseconds.
+    pub(super) fn time_ms(&mut self) -> u64 {
+        let time = self.call("TIME");
+        let [seconds, micros] = [0, 1].map(|at| time[at].as_str().unwrap().parse::<u64>().unwrap());
+        seconds * 1_000 + micros / 1_000
+    }
+
+    /// Waits until the node's cluster time is later than this.
+    pub(super) async fn until_after(&mut self, time_ms: u64) {
+        until(async || (self.time_ms() > time_ms).then_some(()), async || format!("{time_ms} does not pass")).await;
+    }
+
+    /// Sends a command for each thousand of the arguments.
+    pub(crate) fn call_in_batches(&mut self, command: &str, arguments: impl IntoIterator<Item = String>) {
+        for batch in Vec::from_iter(arguments).chunks(1_000) {
+            self.call(&format!("{command} {}", batch.join(" ")));
+        }
     }
 
     pub(super) fn send(&mut self, bytes: &[u8]) {
@@ -89,7 +108,13 @@ impl<S: Read + Write> Client<S> {
     }
 }
 
-pub(super) fn is_error(reply: &Value) -> bool {
+/// Returns the items of an array of strings.
+#[track_caller]
+pub(super) fn strings(reply: &Value) -> Vec<String> {
+    serde_json::from_value(reply.clone()).unwrap()
+}
+
+pub(crate) fn is_error(reply: &Value) -> bool {
     reply.as_str().is_some_and(|text| matches!(text.as_bytes(), [b'-', b'A'..=b'Z', ..]))
 }
 
@@ -146,7 +171,11 @@ fn from_resp3(frame: Frame3) -> Value {
         Frame3::BlobString { data, .. } => text("", data),
         Frame3::VerbatimString { data, .. } => text("=", data),
         Frame3::Array { data, .. } => data.into_iter().map(from_resp3).collect(),
-        Frame3::Set { data, .. } => json!({"~": data.into_iter().map(from_resp3).collect::<Value>()}),
+        Frame3::Set { data, .. } => {
+            let mut members: Vec<_> = data.into_iter().map(from_resp3).collect();
+            members.sort_by_key(Value::to_string);
+            json!({"~": members})
+        }
         Frame3::Map { data, .. } => data.into_iter().map(|(key, value)| (name(key), from_resp3(value))).collect(),
         Frame3::Null => "_".into(),
         other => panic!("no command has such a reply: {other:?}"),

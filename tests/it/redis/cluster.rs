@@ -5,18 +5,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::client::Client;
-use super::{RedisNode, cluster};
+use super::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
 use crate::operations::commands::{Run, ask};
-use crate::support::cluster::Cluster;
+use crate::support::api::Api;
 use crate::support::process::causeway;
-
-async fn expect_everywhere(cluster: &Cluster, ports: [u16; 3], commands: &str, replies: Value) {
-    cluster.heal();
-    cluster.until_converged().await;
-    for port in ports {
-        Client::connect(port).expect(commands, replies.clone());
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_undoes_neither_a_delete_nor_a_change() {
@@ -60,7 +52,7 @@ async fn counters_sum_and_hashes_merge() {
     here.call("MULTI; INCR rate; EXPIREAT rate 9000000000; EXEC");
     there.call("INCRBY visits 101; DECR visits; INCR plain; INCR rate");
     there.call("HSET cart egg 6 tea 3; HSET emptied new 2; HDEL both b");
-    let replies = json!([["111", "11", "2"], 9_000_000_000_u64]);
+    let replies = json!([["111", "12", "2"], 9_000_000_000_u64]);
     expect_everywhere(&cluster, ports, "MGET visits plain rate; EXPIRETIME rate", replies).await;
     let replies = json!([["egg", "6", "jam", "2", "tea", "3"], ["new", "2"], -1, 0]);
     expect_everywhere(&cluster, ports, "HGETALL cart; HGETALL emptied; TTL emptied; EXISTS both", replies).await;
@@ -74,19 +66,18 @@ async fn the_newest_sibling_decides_and_a_write_replaces_all() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut earlier, mut other, mut later] = ports.map(Client::connect);
     cluster.cut_off(2);
-    let written = earlier.call("MSET text old counter word hash word; INCR number; HSET string a 1; TIME");
-    let micros = |time: &Value| [0, 1].map(|at| time[at].as_str().unwrap().parse::<u64>().unwrap());
-    let [second, fraction] = micros(&written);
-    let has_passed = async || (micros(&later.call("TIME")) > [second + 1, fraction]).then_some(());
-    crate::support::until(has_passed, async || "the clock stands still".into()).await;
-    later.call("MSET text new number 40 string word; INCRBY counter 7; HSET hash a 1");
-    let replies = json!([["new", "7", "40", "word"], "+hash"]);
+    earlier.call("MSET text old counter word hash word; INCR number; HSET string a 1; SADD members x");
+    until_newer(&mut later, &mut earlier).await;
+    later.call("MSET text new number 40 string word; INCRBY counter 7; HSET hash a 1; HSET members a 1");
+    let replies = json!([["new", "7", "41", "word"], "+hash"]);
     expect_everywhere(&cluster, ports, "MGET text counter number string; TYPE hash", replies).await;
-    assert_eq!(cluster.api(1).status().await["conflicts"], 5);
-    other.call("RENAME text moved; INCR counter; INCR number; APPEND string s; HSET hash b 2");
-    let replies = json!([[null, "new", "8", "41", "words"], 2]);
+    assert_eq!(cluster.api(1).status().await["conflicts"], 6);
+    other.call("RENAME text moved; INCR counter; INCR number; APPEND string s; HSET hash b 2; HSET members b 2");
+    let replies = json!([[null, "new", "8", "42", "words"], 2]);
     expect_everywhere(&cluster, ports, "MGET text moved counter number string; HLEN hash", replies).await;
     assert_eq!(cluster.api(1).status().await["conflicts"], 0);
+    other.call("HDEL members a b");
+    expect_everywhere(&cluster, ports, "TYPE members", json!(["+none"])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,52 +98,85 @@ async fn wait_counts_the_nodes_that_have_the_writes() {
     assert_eq!(there.call("GET a"), "3");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_maps_survive_transfer_restart_and_backup() {
-    const LOG_BYTES: u64 = 4 << 20;
-    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())]).await;
-    let [mut here, _, mut there] = ports.map(Client::connect);
-    let (large, filler) = ("v".repeat(700_000), "f".repeat(256 << 10));
-    here.call("HSET small gone 1; HSET large gone 1");
-    cluster.until_converged().await;
-    cluster.cut_off(2);
-    here.call(&format!("HDEL small gone; HDEL large gone; HSET large here {large}"));
-    there.call(&format!("HSET small there 1; HSET large there {large}; EXPIREAT small 9000000000"));
-    for _ in 0..28 {
-        here.call(&format!("SET filler {filler}; WAIT 1 0"));
-    }
-    for node in &cluster.nodes[..2] {
-        node.api.until_trimmed(LOG_BYTES).await;
-    }
-    cluster.heal();
-    cluster.api(2).until_metric("causeway_state_transfer_adoptions_total", |transfers| transfers > 0.0).await;
-    let reads = "HGETALL small; EXPIRETIME small; HKEYS large; HSTRLEN large here; HSTRLEN large there";
-    let replies = json!([["there", "1"], 9_000_000_000_u64, ["here", "there"], 700_000, 700_000]);
-    expect_everywhere(&cluster, ports, reads, replies.clone()).await;
-    cluster.nodes[0].signal(Signal::TERM);
-    cluster.nodes[0].ended().await;
-    cluster.restart(0).await;
-    cluster.restart(2).await;
-    expect_everywhere(&cluster, ports, reads, replies.clone()).await;
-    let nodes: Vec<_> = cluster.launches.iter().map(|launch| launch.port.to_string()).collect();
-    assert!(run(&["verify", "--node", &nodes.join(",")]).starts_with("equal: 3 nodes, 3 keys"));
-
-    let directory = TempDir::new().unwrap();
-    let [file, data] = ["backup", "data"].map(|name| directory.path().join(name).to_str().unwrap().to_owned());
-    ask(cluster.launches[2].port, &["backup", &file]).printed();
-    run(&["restore", &file, "--data-dir", &data, "--node-id", "0"]);
-    let restored = RedisNode::start(&[("CAUSEWAY_DATA_DIR", &data)]).await;
-    restored.client().expect(reads, replies);
-
-    // The merged map is over the limit of a value. It can't grow, but it can change and shrink.
-    let mut client = Client::connect(ports[0]);
-    client.expect_error("HSET large more 1", "CAUSEWAY_MAX_VALUE_BYTES");
-    assert_eq!(client.call(&format!("HSET large here {large}; WAIT 2 0; HDEL large there")), 1);
-    expect_everywhere(&cluster, ports, "HKEYS large", json!([["here"]])).await;
+/// Returns the numbers of keys, siblings and conflicts.
+async fn totals(api: &Api) -> Value {
+    let status = api.status().await;
+    json!([status["keys"], status["siblings"], status["conflicts"]])
 }
 
-fn run(arguments: &[&str]) -> String {
-    let mut command = causeway();
-    command.args(arguments);
-    Run::of(command, b"").printed()
+#[tokio::test(flavor = "multi_thread")]
+async fn totals_count_a_collection_once_and_a_tombstone_never() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    there.call("HSET h a 1 b 2; SADD s x y; SADD emptied x; INCR n; INCR deleted");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    here.call("HSET h a here; SADD s x z; INCR n; DEL deleted; SREM emptied x; SADD mixed x");
+    there.call("HSET h a there; SADD s x; INCR n; HSET mixed a 1");
+    expect_everywhere(&cluster, ports, "KEYS *; HLEN h; SCARD s", json!([["h", "mixed", "n", "s"], 2, 3])).await;
+    for node in &cluster.nodes {
+        assert_eq!(totals(&node.api).await, json!([4, 5, 1]));
+    }
+    here.call("FLUSHALL");
+    expect_everywhere(&cluster, ports, "DBSIZE; SCAN 0", json!([0, ["0", []]])).await;
+    for node in &cluster.nodes {
+        assert_eq!(totals(&node.api).await, json!([0, 0, 0]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_types_survive_transfer_restart_and_backup() {
+    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    let (large, long) = ("v".repeat(700_000), "n".repeat(2_000));
+    here.call("HSET small gone 1; HSET large gone 1; SET based 10; HSET deleted a 1 b 2");
+    here.call_in_batches("SADD many", (0..3_000).map(|member| member.to_string()));
+    there.call("INCRBY reset 100; HINCRBY fields n 100");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    here.call(&format!("HDEL small gone; HDEL large gone; HSET large here {large}; SREM many 0 1; SADD many {long}"));
+    here.call("INCR based; DEL reset deleted; HSET fields n 50");
+    there.call(&format!("HSET small there 1; HSET large there {large}; EXPIREAT small 9000000000"));
+    there.call("SREM many 2; SADD many 1; INCR based; INCR reset; HINCRBY fields n 1; HSET deleted c 3");
+    heal_by_state_transfer(&cluster, ports).await;
+
+    let (reads, replies): (Vec<_>, Vec<_>) = [
+        ("HGETALL small", json!(["there", "1"])),
+        ("EXPIRETIME small", json!(9_000_000_000_u64)),
+        ("HMGET large gone here there", json!([null, large, large])),
+        ("HLEN large", json!(2)),
+        ("SCARD many", json!(2_999)),
+        (&format!("SMISMEMBER many 0 1 2 2999 {long}"), json!([0, 1, 0, 1, 1])),
+        ("MGET based reset", json!(["12", "1"])),
+        ("HGET fields n", json!("51")),
+        ("HGETALL deleted", json!(["c", "3"])),
+    ]
+    .map(|(read, reply)| (read.to_owned(), reply))
+    .into_iter()
+    .unzip();
+    let (reads, replies) = (reads.join("; "), json!(replies));
+    expect_everywhere(&cluster, ports, &reads, replies.clone()).await;
+    cluster.nodes[0].signal(Signal::TERM);
+    cluster.nodes[0].ended().await;
+    // The other two nodes are killed.
+    for node in 0..3 {
+        cluster.restart(node).await;
+    }
+    expect_everywhere(&cluster, ports, &reads, replies.clone()).await;
+    for node in &cluster.nodes {
+        assert_eq!(totals(&node.api).await, json!([8, 8, 0]));
+    }
+    let nodes: Vec<_> = cluster.launches.iter().map(|launch| launch.port.to_string()).collect();
+    let mut verify = causeway();
+    verify.args(["verify", "--node", &nodes.join(",")]);
+    let report = Run::of(verify, b"").printed();
+    assert!(report.starts_with("equal: 3 nodes, 8 keys"), "{report}");
+
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("backup");
+    ask(cluster.launches[2].port, &["backup", file.to_str().unwrap()]).printed();
+    let restored = RedisNode::restored_from(&file).await;
+    restored.client().expect(&reads, replies);
+    assert_eq!(totals(&restored.process.api).await, json!([8, 8, 0]));
+    restored.client().expect("SADD many 0 1; SCARD many; INCR reset; HINCRBY fields n 1", json!([1, 3_000, 2, 52]));
 }

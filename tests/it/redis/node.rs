@@ -47,12 +47,14 @@ async fn concurrent_commands_are_exact() {
 
 #[tokio::test]
 async fn acknowledged_transactions_survive_a_kill() {
+    const MEMBERS: u64 = 5_000;
     let mut node = RedisNode::start(&[]).await;
+    node.client().call_in_batches("SADD s", (0..MEMBERS).map(|member| member.to_string()));
     let work = |mut client: Client| {
-        let commands = encode("MULTI; INCR n; HINCRBY h n 1; APPEND text x; EXEC");
+        let commands = encode("MULTI; INCR n; HINCRBY h n 1; APPEND text x; SPOP s; EXEC");
         let transaction = || {
             client.stream.write_all(&commands).ok()?;
-            std::iter::from_fn(|| client.next_reply()).nth(4)?[0].as_u64()
+            std::iter::from_fn(|| client.next_reply()).nth(5)?[0].as_u64()
         };
         std::iter::from_fn(transaction).take(100_000).max().unwrap_or(0)
     };
@@ -65,6 +67,9 @@ async fn acknowledged_transactions_survive_a_kill() {
     let stored = number(&node.client().call("GET n"));
     assert!((acknowledged..=acknowledged + CLIENTS as u64).contains(&stored), "{stored} of {acknowledged}");
     node.client().expect("HGET h n; STRLEN text", json!([stored.to_string(), stored]));
+    let left = MEMBERS.saturating_sub(stored);
+    assert_eq!(node.client().call("SCARD s"), left);
+    assert_eq!(node.client().call("SMEMBERS s").as_array().unwrap().len() as u64, left);
 }
 
 #[tokio::test]
@@ -109,7 +114,9 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
     let cases = [
         (format!("MSET a 1 {key}k 1"), "CAUSEWAY_MAX_KEY_BYTES"),
         (format!("MSET a 1 b {value}v"), "CAUSEWAY_MAX_VALUE_BYTES"),
-        (format!("MULTI; SET a 1; SELECT 1; HSET h f {value}; EXEC"), "CAUSEWAY_MAX_VALUE_BYTES"),
+        (format!("MULTI; SET a 1; SELECT 1; HSET h f {value}v; EXEC"), "CAUSEWAY_MAX_VALUE_BYTES"),
+        (format!("HSET h a 1 {value}v 1"), "CAUSEWAY_MAX_VALUE_BYTES"),
+        (format!("SADD s a {value}v"), "CAUSEWAY_MAX_VALUE_BYTES"),
         (format!("APPEND {key} v"), "CAUSEWAY_MAX_VALUE_BYTES"),
         ("SETRANGE a 9223372036854775807 v".to_owned(), "CAUSEWAY_MAX_VALUE_BYTES"),
         ("MULTI; MSET a 1 b 1; MSET c 1 d 1; EXEC".to_owned(), "CAUSEWAY_MAX_ENTRIES"),

@@ -64,6 +64,6 @@ pub(super) async fn until_cluster_time(api: &Api, time: SystemTime) {
 }
 
 /// Waits until a node has had time to look twice for values to remove.
-pub(super) async fn until_removal_ran(api: &Api) {
+pub(crate) async fn until_removal_ran(api: &Api) {
     until_cluster_time(api, cluster_time(api).await + Duration::from_millis(2_500)).await;
 }
