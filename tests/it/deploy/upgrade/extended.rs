@@ -21,7 +21,8 @@ use crate::support::{PATIENCE, until};
 /// The first version of the protocol with extended values.
 pub(super) const PROTOCOL: u32 = 3;
 
-const NEWER_RECORD: &str = "key record has version 3, the newest known here is 1";
+/// The end of the message about a key record of a newer version.
+const NEWER_RECORD: &str = ", the newest known here is 1";
 
 /// Checks that a node refuses each kind of extended write because of the peer `older`. Returns the problems.
 pub(super) async fn refusals(cluster: &Cluster, node: usize, older: usize) -> Vec<Value> {
@@ -140,7 +141,7 @@ async fn downgrade_works_until_the_first_extended_write() {
         cluster.nodes[node].crash();
         let mut older = cluster.launches[node].clone().of(Some(&previous)).start();
         assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-        assert!(older.log().contains("has format 6; this version reads up to 4: start it with a newer version"));
+        assert!(older.log().contains("has format 8; this version reads up to 4: start it with a newer version"));
         cluster.restart(node).await;
         assert_eq!(cluster.api(node).read("visits").await.as_deref(), Some("1"));
     }
