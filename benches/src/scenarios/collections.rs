@@ -17,8 +17,8 @@ use crate::systems::{Shape, redis};
 const SMALL: u64 = 10;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// The other client sends so many requests a second during a removal.
-const REQUESTS_PER_SECOND: f64 = 500.0;
+/// During a removal, so many other clients write once in each sample interval, one after the other.
+const OTHER_CLIENTS: usize = 25;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A removal has ended if the disk space is back, and the node has written no op for this long.
 const QUIET: Duration = Duration::from_secs(2);
@@ -155,7 +155,7 @@ impl FilledNode {
         }
         let mut row = Row::new("causeway")
             .with("answered ms", answered.as_secs_f64() * 1e3)
-            .with("other client's longest wait ms", progress.longest_wait_ms)
+            .with("others' longest wait ms", progress.longest_wait_ms)
             .with("removed s", progress.last_op.as_secs_f64())
             .with("peak MiB before", memory_before.peak as f64 / MIB)
             .with("peak MiB after", memory(process)?.peak as f64 / MIB)
@@ -168,11 +168,11 @@ impl FilledNode {
     }
 }
 
-/// What another client and the operator see of a removal. Durations count from its command.
+/// What other clients and the operator see of a removal. Durations count from its command.
 struct RemovalProgress {
     began: Instant,
     longest_wait_ms: f64,
-    /// The node's ops, without those that the other client wrote.
+    /// The node's ops, without those that the other clients wrote.
     ops: u64,
     other_ops: u64,
     last_op: Duration,
@@ -187,11 +187,12 @@ impl RemovalProgress {
         Self { began, longest_wait_ms: 0.0, ops, other_ops: 0, last_op, disk_before, space_back: None }
     }
 
-    /// Writes as another client for a moment, and then takes a sample.
+    /// Writes as the other clients for a moment, and then takes a sample.
     fn observe(&mut self, filled: &FilledNode) -> Result<()> {
         ensure!(self.began.elapsed() < MAX_REMOVAL, "the removal does not end");
         let load = filled.load(&format!("SET other {}", Shape::of(1).value()), Keys::One(0));
-        let outcome = run(&load, 1, Pace::Open(REQUESTS_PER_SECOND), Amount::Time(SAMPLE_INTERVAL))?;
+        let pace = Pace::Open(OTHER_CLIENTS as f64 / SAMPLE_INTERVAL.as_secs_f64());
+        let outcome = run(&load, OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?;
         self.longest_wait_ms = self.longest_wait_ms.max(outcome.latency_ms(1.0));
         self.other_ops += outcome.requests;
         let ops = filled.node.ops()? - self.other_ops;
