@@ -231,6 +231,13 @@ impl Rewrite<'_> {
     pub(super) fn remove_expired(self, horizon: Horizon) -> Option<PreparedEntry> {
         let (siblings, tally) = (self.siblings, self.tally_after());
         let DueGarbage(chores) = siblings.garbage(horizon);
+        // An old map goes first, or the removal of an element would uncover its field. A newer head keeps the end.
+        let is_old_map_beneath = |it: &Sibling| {
+            let has_end = |head: &Sibling| {
+                head.meta.is_some() && head.value.collection_type().is_some() && head.expiry >= it.expiry
+            };
+            it.meta.is_none() && siblings.iter().any(has_end)
+        };
         let takes = |it: &Sibling, chore: &Chore| match chore.garbage {
             Garbage::Sibling(dot) => dot == it.dot,
             Garbage::Lives(kind, before) => {
@@ -239,7 +246,7 @@ impl Rewrite<'_> {
                 it.value.collection_type() == Some(kind)
                     && is_hidden
                     && !is_marks
-                    && tally.live(kind, |since| since < before) == 0
+                    && (tally.live(kind, |since| since < before) == 0 || is_old_map_beneath(it))
             }
             Garbage::Cleared(kind, through) => {
                 let is_hidden = it.meta.is_some() && it.meta().written <= through;

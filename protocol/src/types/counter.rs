@@ -180,7 +180,9 @@ fn counter<'a>(
 ) -> Option<KeyValue<'a>> {
     let own = Lifetime::last(siblings.iter().filter_map(&head))?;
     let joined = unknown.and_then(|base| {
-        let plain = Lifetime::of_plain(base);
+        // A touch of both keeps them in one life, whatever the clocks say.
+        let is_touched = base.expiry.is_set() && base.expiry == own.expiry;
+        let plain = if is_touched { own } else { Lifetime::of_plain(base) };
         let both = Lifetime::last([own, plain].into_iter())?;
         (both.since == own.since.min(plain.since)).then_some((base.dot, both))
     });

@@ -44,6 +44,16 @@ pub(crate) struct PreparedEntry {
     pub(crate) sum: Option<i128>,
 }
 
+impl PreparedEntry {
+    /// Gives the entry's expiry to the siblings of a value that it keeps. Otherwise their old expiry would hold again if a
+    /// concurrent write came after the new one.
+    fn renewing(mut self, value: Option<&KeyValue<'_>>) -> Self {
+        let members = value.into_iter().flat_map(|value| &value.members).map(|it| it.dot);
+        self.entry.touches = members.filter(|dot| !self.entry.replaces.contains(dot)).collect();
+        self
+    }
+}
+
 impl From<Entry> for PreparedEntry {
     fn from(entry: Entry) -> Self {
         Self { entry, elements: Vec::new(), sum: None }
@@ -243,12 +253,13 @@ impl<'a> Rewrite<'a> {
         self.remove_collections(None)?;
         let own = value.members.iter().copied().find(|it| self.next.is_own_part(it));
         let base = value.members.iter().filter(|it| it.value.is_string()).max_by_key(|it| it.age()).map(|it| it.dot);
-        let is_replaced = |it: &Sibling| !value.has(it) || self.next.is_own_part(it) || it.value.is_renewal();
+        let is_beaten = |it: &Sibling| !value.has(it) || (it.value.is_string() && Some(it.dot) != base);
+        let is_replaced = |it: &Sibling| is_beaten(it) || self.next.is_own_part(it) || it.value.is_renewal();
         let Replacement { dots, resets } = self.next.replace(siblings, is_replaced);
         let (part, meta) = (self.next.part(own, amount, base), Meta { resets, ..self.times_after(&value) });
         let expiry = self.expiry_after(&value, ttl);
         let sum = value.number().map(|sum| sum.wrapping_add(amount));
-        Ok(PreparedEntry { sum, ..self.finish(part, expiry, dots, meta.shared()) })
+        Ok(PreparedEntry { sum, ..self.finish(part, expiry, dots, meta.shared()).renewing(ttl.map(|_| &value)) })
     }
 
     /// Begins the key anew, as a counter. An add takes no causal context: it replaces all that the node holds.
@@ -287,6 +298,7 @@ impl<'a> Rewrite<'a> {
         }
         let Replacement { dots, resets } = replacement;
         let meta = if resets.is_empty() { times } else { Meta { resets, ..Meta::clone(&times) }.into() };
-        Ok(self.finish(Value::Head(kind), expiry, dots, Some(meta)))
+        let renewed = shown.as_ref().filter(|_| matches!(life, Some(Life::For(_))));
+        Ok(self.finish(Value::Head(kind), expiry, dots, Some(meta)).renewing(renewed))
     }
 }
