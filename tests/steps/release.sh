@@ -170,6 +170,7 @@ step_long() {
   run_ignored "(${tests_of[simulation]}) & ($long_tests)"
   timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
+  timeout --verbose 3600 "$target/debug/simulate" run 500000 --types
 }
 
 step_compose() {

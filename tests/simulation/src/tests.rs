@@ -62,9 +62,13 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 /// - 986: a touch moved the beginning of a plain number past the end of a concurrent counter.
 /// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or a removal changed it.
 /// - 5968: a collection that a clearing had emptied hid a string.
+/// - 4687: the removal of an expired hash uncovered fields of the old map beneath it.
+/// - 10949: an increment that took a newer base left the older one as a sibling.
+/// - 11184: with a clock that was behind, a renewal parted a counter from its base.
+/// - 27348, 37991: an end that a write had replaced held again.
 #[test]
 fn seeds_of_data_types_that_failed_once_pass() {
-    for seed in [555, 936, 986, 1_323, 4_161, 5_968] {
+    for seed in [555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991] {
         assert_eq!(Suite::Types.play(seed, None, false).1.violations, [], "seed {seed}");
     }
 }

@@ -16,13 +16,16 @@ pub(super) struct FactBounds<'a> {
     pub(super) kept_ends: OpMask,
     /// For each type, the events that may belong to a life that was over when another one began.
     threatened: [OpMask; 4],
+    /// Whether a removal that is larger than one op may hide elements that it had not seen. They may return at its end.
+    pub(super) has_unseen_cleared: bool,
 }
 
 impl<'a> FactBounds<'a> {
     pub(super) fn new(all: &'a [KeyEvent], held: OpMask) -> Self {
         let events: Vec<_> = all.iter().filter(|event| event.is_in(held)).collect();
         let (may, kept) = ([0; SLOTS], [0; SLOTS]);
-        let mut bounds = Self { events, may, kept, may_end: 0, kept_ends: 0, threatened: [0; 4] };
+        let mut bounds =
+            Self { events, may, kept, may_end: 0, kept_ends: 0, threatened: [0; 4], has_unseen_cleared: false };
         bounds.apply_removals();
         bounds.apply_clearings();
         bounds.threatened = ValueKind::ALL.map(|kind| bounds.find_threatened(kind));
@@ -90,6 +93,7 @@ impl<'a> FactBounds<'a> {
             let earlier = mask(self.events.iter().copied().filter(is_earlier));
             for slot in (0..SLOTS).filter(|slot| clearing.reach.clears[*slot]) {
                 self.kept[slot] &= !earlier;
+                self.has_unseen_cleared |= self.may[slot] & earlier & !clearing.past != 0;
             }
         }
     }
@@ -102,7 +106,18 @@ impl<'a> FactBounds<'a> {
         let Some(last_end) = passed.map(KeyEvent::reach_of_end).max().filter(|_| kind != ValueKind::Text) else {
             return 0;
         };
+        let last_end = if kind == ValueKind::Number && self.is_misordered() { Millis::MAX } else { last_end };
         mask(self.iter().filter(|event| event.is_of(kind) && event.times.earliest < last_end))
+    }
+
+    /// Whether a wrong clock makes a plain number newer than an increment that came later, or the reverse. If an end lies
+    /// between the two, they are values of their own, and the newer one is shown.
+    fn is_misordered(&self) -> bool {
+        let is_inverted =
+            |new: &KeyEvent, old: &KeyEvent| new.age() > old.age() && new.times.earliest < old.times.latest;
+        let mut writes = self.among(self.may[KEY]).filter(|event| event.intent.writes[KEY].is_some());
+        let adds = self.among(self.may[KEY] & self.adds(KEY));
+        writes.any(|write| adds.clone().any(|add| is_inverted(write, add) || is_inverted(add, write)))
     }
 
     /// Whether the end of an event can be that of a value of this type. A renewal reaches all live values of its key.
@@ -119,7 +134,7 @@ impl<'a> FactBounds<'a> {
         let facts = slots_of(kind).fold(0, |facts, slot| facts | self.kept[slot]);
         let mut expired = 0;
         for beginning in self.among(facts).filter(|event| event.begins(kind)) {
-            if beginning.intent.writes[KEY].is_some() && !plain_numbers_begin {
+            if beginning.intent.writes[KEY].is_some() && (!plain_numbers_begin || self.is_misordered()) {
                 continue;
             }
             let moment = beginning.times.since;

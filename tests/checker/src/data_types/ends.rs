@@ -3,7 +3,7 @@
 use super::bounds::FactBounds;
 use super::event::KeyEvent;
 use super::explain::{Breach, Protocol};
-use super::reading::{FOREVER, Reading};
+use super::reading::{FOREVER, Reading, ValueKind};
 use super::request::OpMask;
 
 impl FactBounds<'_> {
@@ -32,11 +32,12 @@ impl FactBounds<'_> {
         let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);
         let setters = self.iter().filter(|event| event.intent.sets_end && self.can_end(event, kind));
         let holds = |setter: &&KeyEvent| {
-            let renewed = if protocol == Protocol::Redis { setter.reach.renews } else { setter.reach.renews_listed };
             let is_default = setter.intent.resets && setter.end == FOREVER;
-            setter.is_of(kind)
+            // A touch of several counted values names their writes, so a concurrent write may lose it.
+            let is_only = |other: ValueKind| other == ValueKind::Text || setter.is_of(other) == (other == kind);
+            ValueKind::ALL.into_iter().all(is_only)
                 && setter.is_in(self.kept_ends & !self.threatened(kind))
-                && (setter.bit | renewed) & shown != 0
+                && (setter.bit | setter.reach.renews_listed) & shown != 0
                 && setter.end > last_write
                 && !is_default
                 && setters.clone().all(|other| other.bit == setter.bit || outranks(setter, other))

@@ -110,7 +110,8 @@ impl<'a> FactBounds<'a> {
             must: self.kept[slot] & !self.threatened(if slot == KEY { ValueKind::Number } else { kind }),
         };
         let mut facts = [0; SLOTS];
-        let mut age = self.among(self.may_end).filter(|it| self.can_end(it, kind)).map(KeyEvent::age).max();
+        let standing = self.may.iter().fold(self.may_end, |all, facts| all | facts);
+        let mut age = self.among(standing).filter(|it| self.can_end(it, kind)).map(KeyEvent::age).max();
         match reading.datum {
             Datum::Collection { len, elements, .. } => {
                 if len == 0 || len != elements.iter().flatten().count() {

@@ -97,11 +97,16 @@ impl KeyOracle {
         let earlier = self.observed.get(&(past & mask(self.events.iter()))).cloned().unwrap_or_default();
         let Expectation { intent, shown, written } = match request {
             KeyRequest::Removal => {
-                self.check_removal(execution, &earlier, read, durable, is_exact).map_err(violation)?;
+                if is_exact && !bounds.has_unseen_cleared {
+                    self.check_removal(execution, &earlier, read, durable).map_err(violation)?;
+                }
                 let shown = Readings { redis: before.redis, ..earlier.at(now - MINUTE) };
                 Expectation { intent: Intent::default(), shown, written: Readings::default() }
             }
-            _ => expect(execution, before, &read(*now), is_exact).map_err(violation)?,
+            _ => {
+                let is_exact = is_exact && !may_join_lives(execution, before, &bounds);
+                expect(execution, before, &read(*now), is_exact).map_err(violation)?
+            }
         };
         let Some(op) = *op else { return Ok(()) };
         let event =
@@ -140,11 +145,7 @@ impl KeyOracle {
         earlier: &Readings,
         read: KeyReader<'_>,
         durable: &[(Millis, OpMask)],
-        is_exact: bool,
     ) -> Result<(), Breach> {
-        if !is_exact {
-            return Ok(());
-        }
         let later = read(0);
         compare("invisible-removal", &later.at(*now).redis, &earlier.at(*now).redis)?;
         compare("invisible-removal", &later.at(now - MINUTE).http, &earlier.at(now - MINUTE).http)?;
@@ -158,6 +159,16 @@ impl KeyOracle {
         }
         Ok(())
     }
+}
+
+/// Whether a node whose clock is behind may find an expired number still live, beside the counter that began after its end;
+/// or the reverse. Its renewal reaches both, and the Redis port then adds them up.
+fn may_join_lives(execution: &Execution, before: &Readings, bounds: &FactBounds) -> bool {
+    let KeyRequest::Commands(commands) = &execution.request else { return false };
+    commands.iter().any(|(command, _)| matches!(command, RedisCommand::Expire(_) | RedisCommand::Persist))
+        && before.http.iter().filter(|it| it.datum.kind() == ValueKind::Number).count() > 1
+        && bounds.threatened(ValueKind::Number) != 0
+        && bounds.iter().any(|event| event.times.latest > execution.now)
 }
 
 /// Checks the answer to a client, and what the node shows `after` the request.
