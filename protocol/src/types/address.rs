@@ -1,5 +1,6 @@
 //! Addresses of records. A key has one record, and one more for each element of a collection.
 
+use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
@@ -102,10 +103,7 @@ impl NameRange {
     }
 
     /// Iterates over the entries of a map that are in the range, in its direction.
-    pub fn select<'a, V>(
-        &self,
-        map: &'a std::collections::BTreeMap<Name, V>,
-    ) -> impl Iterator<Item = (&'a Name, &'a V)> + use<'a, V> {
+    pub fn select<'a, V>(&self, map: &'a BTreeMap<Name, V>) -> impl Iterator<Item = (&'a Name, &'a V)> + use<'a, V> {
         let is_empty = match (&self.start, &self.end) {
             (Bound::Included(start), Bound::Included(end)) => start > end,
             (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => {
@@ -113,7 +111,7 @@ impl NameRange {
             }
             _ => false,
         };
-        let mut found = (!is_empty).then(|| map.range((self.start.as_ref(), self.end.as_ref()))).unwrap_or_default();
+        let mut found = if is_empty { Default::default() } else { map.range((self.start.as_ref(), self.end.as_ref())) };
         let is_reverse = self.is_reverse;
         std::iter::from_fn(move || if is_reverse { found.next_back() } else { found.next() })
     }

@@ -58,12 +58,16 @@ fn own_due(sibling: &Sibling) -> WallMs {
 impl Siblings {
     /// Returns the first removal that the key needs.
     pub(super) fn removal(&self) -> Option<Removal> {
-        if let Some(only) = self.only_string() {
+        if let Some(only) = self.only_value() {
             return only.expiry.removable_at().map(|at| Removal {
                 waits_for_all: false,
                 writer: only.dot.origin.node,
                 at,
             });
+        }
+        if let Some((head, _)) = self.only_collection() {
+            let at = Some(after(head.expiry.at, MIN_GRACE_MS)).filter(|at| *at < NEVER);
+            return at.map(|at| Removal { waits_for_all: true, writer: head.dot.origin.node, at });
         }
         let writer = |chore: &Chore| match chore.garbage {
             Garbage::Sibling(dot) => Some(dot.origin.node),

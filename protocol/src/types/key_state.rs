@@ -115,8 +115,20 @@ impl Siblings {
         }
     }
 
+    /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
+    pub(super) fn only_value(&self) -> Option<&Sibling> {
+        match self.as_slice() {
+            [only] if (only.value.is_string() || only.value.part().is_some()) && self.tally.is_empty() => Some(only),
+            _ => None,
+        }
+    }
+
     /// Returns the values of the key. Only old forms depend on `now`: those that have expired are left out.
     pub(super) fn values(&self, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
+        if let Some((head, collection)) = self.only_collection() {
+            let (combined, life) = (Some(ShownValue::Collection(collection)), Lifetime::of_head(head));
+            return vec![KeyValue { combined, members: vec![head], newest: head, life }];
+        }
         let mut values = Vec::with_capacity(1);
         if self.has_new_forms() {
             values.extend(counter::values(self, port).into_iter().flatten());
@@ -176,6 +188,9 @@ impl Siblings {
 
     /// Returns the number of values, expired ones included. A counter is one value, and so is a collection.
     pub fn value_count(&self) -> usize {
+        if self.only_value().is_some() || self.only_collection().is_some() {
+            return 1;
+        }
         if self.has_new_forms() { self.values(Port::Http, WallMs(0)).len() } else { legacy::value_count(self) }
     }
 

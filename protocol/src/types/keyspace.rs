@@ -144,6 +144,10 @@ impl<'a> Keyspace<'a> {
             let value = only.value.show().filter(|_| only.expiry.is_live(self.now));
             return Ok(value.map(|value| Item { value, life: Life::Until(only.expiry) }));
         }
+        if let Some((head, collection)) = siblings.only_collection() {
+            let item = Item { value: ShownValue::Collection(collection), life: Life::Until(head.expiry) };
+            return Ok(head.expiry.is_live(self.now).then_some(item));
+        }
         let values = siblings.present_values(Port::Redis, self.now, key, self.records)?;
         Ok(newest_value(values, self.now).and_then(|newest| {
             let value = newest.combined.or_else(|| newest.newest.value.show())?;

@@ -30,6 +30,7 @@ use crate::http::common::{query, sse};
 use crate::node::{NodeHandle, wall_now};
 use crate::replica::View;
 use crate::storage::{BatchLimit, Snapshot};
+use crate::types::Address;
 
 /// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
 pub(super) const MAX_BACKUPS: usize = 2;
@@ -146,11 +147,11 @@ async fn send(
     };
     let (mut writer, first) = BackupWriter::begin(head);
     send(first, false).await?;
-    let mut after = None;
+    let mut after: Option<Address> = None;
     loop {
         let snapshot = snapshot.clone();
         let read = blocking(move || {
-            let chunk = snapshot.chunk(Option::as_ref(&after), PART)?;
+            let chunk = snapshot.chunk(after.as_ref(), PART)?;
             let bytes = if chunk.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&chunk.keys) };
             let bytes = bytes.map_err(|error| {
                 tracing::error!(%error, "a key is too large for a backup");

@@ -1,5 +1,7 @@
 //! What the commands of all collections share.
 
+use std::sync::Arc;
+
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
@@ -8,6 +10,9 @@ use crate::types::{CollectionType, Element, Name, NameRange};
 
 /// Redis returns a collection up to this size in one step of a scan, and some programs rely on that.
 pub(super) const SMALL_COLLECTION: usize = 128;
+
+/// A list with room for so many elements seldom has to grow.
+const USUAL_ELEMENTS: usize = 16;
 
 /// The least memory of an element in a reply.
 const ELEMENT_BYTES: usize = 16;
@@ -36,6 +41,7 @@ impl ElementList {
 /// Returns all elements of a collection, unless they are too large for a reply. Without `with_values`, the values are empty.
 pub(super) fn all(call: &Call, key: &str, kind: CollectionType, with_values: bool) -> Result<Vec<Element>> {
     let mut list = ElementList::new(call);
+    list.elements.reserve(USUAL_ELEMENTS);
     for element in call.keys.elements(key, kind, &NameRange::of(kind))? {
         let element = element?;
         list.push(if with_values { element } else { Element { value: Default::default(), ..element } })?;
@@ -54,11 +60,7 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 }
 
 /// Replies with `reply` of the value of each named element.
-pub(super) fn look_up(
-    call: &mut Call,
-    kind: CollectionType,
-    reply: fn(Option<std::sync::Arc<[u8]>>) -> Reply,
-) -> Result<Reply> {
+pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
     let (key, mut replies, mut bytes) = (call.key()?, Vec::new(), 0);
     for name in call.args.clone() {
         check_size(bytes, call.server.options.limits.answer_bytes)?;

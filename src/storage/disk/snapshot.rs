@@ -252,9 +252,10 @@ impl KeyStates for DiskSnapshot {
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
         match self.small_collection(key) {
             Ok(Some(SmallCollection(all))) => {
-                let (range, count) = (range.clone(), all.len());
-                let order = (0..count).map(move |at| if range.is_reverse { count - 1 - at } else { at });
-                Box::new(order.filter_map(move |at| range.contains(&all[at].0).then(|| Ok(all[at].clone()))))
+                let first = all.iter().position(|(name, _)| range.contains(name)).unwrap_or(0);
+                let end = all.iter().rposition(|(name, _)| range.contains(name)).map_or(0, |last| last + 1);
+                let inside = (first..end).map(move |at| Ok(all[at].clone()));
+                if range.is_reverse { Box::new(inside.rev()) } else { Box::new(inside) }
             }
             Ok(None) => Box::new(self.element_records(key, range).map(|record| Ok(record?))),
             Err(error) => Box::new(std::iter::once(Err(error.into()))),

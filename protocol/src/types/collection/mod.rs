@@ -17,6 +17,7 @@ use super::legacy::{self, Field, Map};
 use super::lifetime::Lifetime;
 use super::records::{KeyStates, Unreadable, join};
 use super::siblings::{Sibling, Siblings};
+use super::tally::{RecordClass, RecordGroup};
 use super::value::{CollectionType, ShownValue, Value};
 use super::whole_number;
 use crate::causality::WallMs;
@@ -78,6 +79,18 @@ pub(super) fn value(siblings: &Siblings, kind: CollectionType) -> Option<KeyValu
     let count = is_exact.then_some(live + old_fields);
     let collection = Collection { kind, since: life.since, cleared, count, records, old };
     KeyValue::new(Some(ShownValue::Collection(collection)), members, life).filter(|_| live + old_fields > 0)
+}
+
+impl Siblings {
+    /// Returns the head and the collection of a key that holds one collection and nothing else, as most such keys do.
+    pub(super) fn only_collection(&self) -> Option<(&Sibling, Collection)> {
+        let ([head], &[RecordGroup { kind, class, count }]) = (self.as_slice(), self.tally.groups()) else {
+            return None;
+        };
+        let since = head.meta().since;
+        let is_whole = matches!(head.value, Value::Head(of) if of == kind) && class == RecordClass::Live(since);
+        is_whole.then(|| (head, Collection { since, count: Some(count), records: count, ..Collection::new(kind) }))
+    }
 }
 
 impl Collection {
@@ -203,6 +216,9 @@ impl Collection {
 
     /// Returns the value of an element: the newest, or a number with its increments if one of these is newer.
     fn show(&self, record: &Siblings, old: Option<&Field>) -> Option<Arc<[u8]>> {
+        if let ([Sibling { value: Value::String(string), .. }], None) = (record.as_slice(), old) {
+            return record.iter().any(|only| self.has(only)).then(|| string.clone().into_bytes());
+        }
         let old = old.filter(|field| record.iter().all(|it| it.meta().over < field.stamp));
         // An old mark deletes older values.
         let is_marked = |it: &Sibling| old.is_some_and(|old| old.value.is_none() && it.hlc < old.stamp);

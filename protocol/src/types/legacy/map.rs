@@ -41,6 +41,8 @@ pub struct Field {
     pub value: Option<Arc<[u8]>>,
 }
 
+type NamedField = (Arc<[u8]>, Field);
+
 impl Map {
     /// Returns the number of fields, without marks.
     pub fn len(&self) -> usize {
@@ -57,7 +59,7 @@ impl Map {
     }
 
     /// Returns the fields and marks that have their addresses in a range, in its order, each with its name.
-    pub(in crate::types) fn fields_in(&self, range: &NameRange) -> Vec<(Name, (Arc<[u8]>, Field))> {
+    pub(in crate::types) fn fields_in(&self, range: &NameRange) -> Vec<(Name, NamedField)> {
         let all = self.fields.iter().map(|(name, field)| (Name::new(CollectionType::Hash, name), name, field));
         let inside = all.filter(|(address, ..)| range.contains(address));
         let mut found: Vec<_> = inside.map(|(address, name, field)| (address, (name.clone(), field.clone()))).collect();
