@@ -23,9 +23,11 @@ const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
 
-/// Keys that are due, as one snapshot shows them. Their garbage may take several ops.
+/// Keys that are due. Their garbage may take several ops.
+///
+/// Each op is found in a new snapshot. One snapshot for the whole search would keep every table that compaction replaces
+/// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
-    snapshot: Arc<dyn Snapshot>,
     /// Reads the keys themselves, because it leaves out large values.
     storage: Arc<dyn Storage>,
     horizon: Horizon,
@@ -36,8 +38,8 @@ struct GarbageSearch {
 
 impl GarbageSearch {
     /// Returns the changes of the next op.
-    fn next_changes(&mut self) -> Result<Vec<(Key, Change)>, Unreadable> {
-        let (mut changes, records) = (Vec::new(), self.snapshot.records());
+    fn next_changes(&mut self, snapshot: &dyn Snapshot) -> Result<Vec<(Key, Change)>, Unreadable> {
+        let (mut changes, records) = (Vec::new(), snapshot.records());
         let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
             let garbage = self.storage.siblings(&key)?.garbage(self.horizon);
@@ -87,7 +89,8 @@ impl NodeHandle {
         let Ok(Ok(Some(mut search))) = spawn_blocking(move || node.begin_search()).await else { return false };
         let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
         while !search.keys.is_empty() {
-            let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
+            let Ok(snapshot) = self.snapshot() else { return false };
+            let found = spawn_blocking(move || search.next_changes(&*snapshot).map(|changes| (search, changes))).await;
             let Ok(Ok((continued, entries))) = found else { return false };
             search = continued;
             match self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await {
@@ -112,6 +115,6 @@ impl NodeHandle {
         for through in view.due_removals(self.members().own) {
             keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
         }
-        Ok(Some(GarbageSearch { snapshot, storage: self.shared.storage.clone(), horizon, keys, rest: NameRange::ALL }))
+        Ok(Some(GarbageSearch { storage: self.shared.storage.clone(), horizon, keys, rest: NameRange::ALL }))
     }
 }
