@@ -11,8 +11,8 @@ use tokio::time::sleep;
 use super::{NodeHandle, SubmitError};
 use crate::causality::WallMs;
 use crate::replica::{MonoMs, Replaces, Write, WriteError};
-use crate::storage::{Snapshot, Storage};
-use crate::types::{Change, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
+use crate::storage::Storage;
+use crate::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -28,23 +28,26 @@ const MAX_READ_BYTES: usize = 16 << 20;
 /// Each op is found in a new snapshot. One snapshot for the whole search would keep every table that compaction replaces
 /// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
-    /// Reads the keys themselves, because it leaves out large values.
     storage: Arc<dyn Storage>,
     horizon: Horizon,
     keys: VecDeque<Key>,
-    /// The elements of the first key that are not searched yet.
-    rest: NameRange,
+    /// What was due when the search of the first key began, and the elements that are not searched yet. A clearing that
+    /// arrives later needs a search of its own, from the first element on.
+    begun: Option<(DueGarbage, NameRange)>,
 }
 
 impl GarbageSearch {
     /// Returns the changes of the next op.
-    fn next_changes(&mut self, snapshot: &dyn Snapshot) -> Result<Vec<(Key, Change)>, Unreadable> {
-        let (mut changes, records) = (Vec::new(), snapshot.records());
+    fn next_changes(&mut self) -> Result<Vec<(Key, Change)>, Unreadable> {
+        let mut changes = Vec::new();
         let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
-            let garbage = self.storage.siblings(&key)?.garbage(self.horizon);
+            let (garbage, rest) = match self.begun.take() {
+                Some(begun) => begun,
+                None => (self.storage.siblings(&key)?.garbage(self.horizon), NameRange::ALL),
+            };
             let mut names: Vec<Name> = Vec::new();
-            for record in garbage.concerns_elements().then(|| records.elements(&key, &self.rest)).into_iter().flatten()
+            for record in garbage.concerns_elements().then(|| self.storage.elements(&key, &rest)).into_iter().flatten()
             {
                 let (name, record) = record?;
                 if !garbage.has(&name, &record) {
@@ -54,7 +57,7 @@ impl GarbageSearch {
                 read_bytes += record.iter().map(|sibling| sibling.size()).sum::<usize>();
                 names.push(name.clone());
                 if elements >= MAX_ELEMENTS || bytes >= MAX_BYTES || read_bytes >= MAX_READ_BYTES {
-                    self.rest = NameRange::ALL.after(name);
+                    self.begun = Some((garbage, rest.after(name)));
                     changes.push((key, Change::RemoveExpired(names)));
                     return Ok(changes);
                 }
@@ -62,7 +65,6 @@ impl GarbageSearch {
             bytes += key.len();
             changes.push((key, Change::RemoveExpired(names)));
             self.keys.pop_front();
-            self.rest = NameRange::ALL;
         }
         Ok(changes)
     }
@@ -89,8 +91,7 @@ impl NodeHandle {
         let Ok(Ok(Some(mut search))) = spawn_blocking(move || node.begin_search()).await else { return false };
         let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
         while !search.keys.is_empty() {
-            let Ok(snapshot) = self.snapshot() else { return false };
-            let found = spawn_blocking(move || search.next_changes(&*snapshot).map(|changes| (search, changes))).await;
+            let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
             let Ok(Ok((continued, entries))) = found else { return false };
             search = continued;
             match self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await {
@@ -115,6 +116,6 @@ impl NodeHandle {
         for through in view.due_removals(self.members().own) {
             keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
         }
-        Ok(Some(GarbageSearch { storage: self.shared.storage.clone(), horizon, keys, rest: NameRange::ALL }))
+        Ok(Some(GarbageSearch { storage: self.shared.storage.clone(), horizon, keys, begun: None }))
     }
 }

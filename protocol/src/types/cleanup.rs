@@ -77,11 +77,6 @@ impl Siblings {
         chores.min().map(|(at, writer, waits_for_all)| Removal { waits_for_all, writer, at })
     }
 
-    /// Whether the record of one of the key's elements has siblings that may be removed.
-    pub fn is_garbage(&self, name: &Name, record: &Siblings, horizon: Horizon) -> bool {
-        self.garbage(horizon).has(name, record)
-    }
-
     /// Returns what may be removed from the key.
     pub fn garbage(&self, horizon: Horizon) -> DueGarbage {
         DueGarbage(self.chores().into_iter().filter(|chore| chore.is_due(horizon)).collect())
@@ -202,6 +197,9 @@ impl DueGarbage {
             Garbage::Sibling(_) => false,
             Garbage::Lives(kind, before) => {
                 kind == name.kind() && is_value && !name.is_clearing() && sibling.meta().since < before
+            }
+            Garbage::Cleared(kind, through) if name.is_clearing() => {
+                kind == name.kind() && sibling.meta().written == through
             }
             Garbage::Cleared(kind, through) => kind == name.kind() && is_value && sibling.meta().written <= through,
             Garbage::Tombstones(kind) => {
