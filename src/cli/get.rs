@@ -31,9 +31,9 @@ pub struct GetArgs {
     /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
     #[arg(long, requires = "json", conflicts_with_all = ["all", "newest"])]
     base64: bool,
-    /// Prints a hash or a set in MessagePack, not one element per line
+    /// Prints a hash or a set with one element per line, as on a terminal; without it, a pipe or a file gets MessagePack
     #[arg(long, conflicts_with_all = ["all", "json"])]
-    raw: bool,
+    elements: bool,
     #[command(flatten)]
     session: SavedSession,
     #[command(flatten)]
@@ -63,7 +63,8 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
         get.session.save(&answer)?;
         return Err(CommandError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
     }
-    let is_listed = !get.raw && is_collection(&answer) && elements(get, &client.only(&answer.node)).await?;
+    let wants_lines = get.elements || output::is_terminal();
+    let is_listed = wants_lines && is_collection(&answer) && elements(get, &client.only(&answer.node)).await?;
     if !is_listed {
         get.session.accept(&answer)?;
         if get.all {

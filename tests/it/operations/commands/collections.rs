@@ -11,9 +11,9 @@ async fn commands_print_elements() {
     let (cluster, ports) = cluster(&[]).await;
     let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
     client.call(&format!("HSET h a x\ty b {}; SADD s m n", r#""\xff\x00\r\n""#));
-    assert_eq!(ask(port, &["get", "h"]).printed(), "a\tx\\ty\nb\t\\xff\\x00\\r\\n\n");
-    assert_eq!(ask(port, &["get", "s"]).printed(), "m\nn\n");
-    let raw = causeway().args(["get", "s", "--raw", "--node", &port.to_string()]).output().unwrap();
+    assert_eq!(ask(port, &["get", "h", "--elements"]).printed(), "a\tx\\ty\nb\t\\xff\\x00\\r\\n\n");
+    assert_eq!(ask(port, &["get", "s", "--elements"]).printed(), "m\nn\n");
+    let raw = causeway().args(["get", "s", "--node", &port.to_string()]).output().unwrap();
     assert_eq!(raw.stdout, b"\x92\xa1m\xa1n");
 
     let listed = rows(&ask(port, &["keys", "--values"]).printed(), "KEY");
@@ -32,7 +32,7 @@ async fn get_prints_a_collection_of_any_size() {
         client.call(&format!("HSET large {field} {value}"));
     }
     let expected: String = (0..9).map(|field| format!("{field}\t{value}\n")).collect();
-    assert!(ask(port, &["get", "large"]).printed() == expected);
-    assert!(ask(port, &["get", "large", "--raw"]).failed(3).contains("page by page"));
+    assert!(ask(port, &["get", "large", "--elements"]).printed() == expected);
+    assert!(ask(port, &["get", "large"]).failed(3).contains("page by page"));
     assert!(ask(port, &["keys", "--values"]).printed().contains("too large"));
 }
