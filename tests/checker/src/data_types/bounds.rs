@@ -91,6 +91,7 @@ impl<'a> FactBounds<'a> {
                 event.bit != clearing.bit && !event.has_seen(clearing) && event.times.earliest <= clearing.times.raised
             };
             let earlier = mask(self.events.iter().copied().filter(is_earlier));
+            self.kept_ends &= !earlier;
             for slot in (0..SLOTS).filter(|slot| clearing.reach.clears[*slot]) {
                 self.kept[slot] &= !earlier;
                 self.has_unseen_cleared |= self.may[slot] & earlier & !clearing.past != 0;

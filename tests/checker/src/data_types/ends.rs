@@ -2,13 +2,18 @@
 
 use super::bounds::FactBounds;
 use super::event::KeyEvent;
-use super::explain::{Breach, Protocol};
-use super::reading::{FOREVER, Reading, ValueKind};
+use super::explain::{Breach, ClientPort};
+use super::reading::{FOREVER, ValueKind, ValueReading};
 use super::request::OpMask;
 
 impl FactBounds<'_> {
     /// A string has the end that it was written with, or that of its newest renewal.
-    pub(super) fn check_own_end(&self, reading: &Reading, write: &KeyEvent, protocol: Protocol) -> Result<(), Breach> {
+    pub(super) fn check_own_end(
+        &self,
+        reading: &ValueReading,
+        write: &KeyEvent,
+        protocol: ClientPort,
+    ) -> Result<(), Breach> {
         let setters = self.iter().filter(|it| it.bit == write.bit || it.is_renewal() && it.has_seen(write));
         let is_replaced =
             |old: &KeyEvent| setters.clone().any(|new| write.is_in(new.reach.renews_listed) && outranks(new, old));
@@ -19,7 +24,12 @@ impl FactBounds<'_> {
     }
 
     /// A counter or a collection, which consists of the facts `shown`, has the newest end that hides no later write.
-    pub(super) fn check_shared_end(&self, reading: &Reading, shown: OpMask, protocol: Protocol) -> Result<(), Breach> {
+    pub(super) fn check_shared_end(
+        &self,
+        reading: &ValueReading,
+        shown: OpMask,
+        protocol: ClientPort,
+    ) -> Result<(), Breach> {
         let kind = reading.datum.kind();
         let breach = |property, why: String| Err((property, format!("{protocol:?} shows {reading:?}, but {why}")));
         let carriers = self.among(self.may_end).filter(|it| it.end == reading.end && self.can_end(it, kind));
@@ -30,7 +40,9 @@ impl FactBounds<'_> {
             return breach("end-within-its-time", format!("op {} was written after this end", later.op.number));
         }
         let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);
-        let setters = self.iter().filter(|event| event.intent.sets_end && self.can_end(event, kind));
+        // A write that keeps the end can take it over from a value of another type.
+        let is_carried = |end| self.iter().any(|event| event.end == end && event.is_of(kind));
+        let setters = self.iter().filter(|it| it.intent.sets_end && (self.can_end(it, kind) || is_carried(it.end)));
         let holds = |setter: &&KeyEvent| {
             let is_default = setter.intent.resets && setter.end == FOREVER;
             // A touch of several counted values names their writes, so a concurrent write may lose it.

@@ -75,7 +75,7 @@ pub(super) struct KeyEvent {
     pub(super) kinds: [bool; 4],
     pub(super) end: Millis,
     pub(super) times: EventTimes,
-    pub(super) reach: Reach,
+    pub(super) reach: Consequences,
     /// Its past has ops that it had not seen, or release 0.2.0 wrote it. Together, these two make a key inexact.
     pub(super) has_context: bool,
     pub(super) is_old: bool,
@@ -96,7 +96,7 @@ pub(super) struct EventTimes {
 
 /// What an event does to earlier ones.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct Consequences {
     /// The facts that it removes, and those that the rules allow it to remove.
     pub(super) takes: [OpMask; SLOTS],
     pub(super) may_take: [OpMask; SLOTS],

@@ -5,7 +5,7 @@
 
 use super::bounds::FactBounds;
 use super::event::{KEY, KeyEvent, SLOTS, mask, slots_of};
-use super::reading::{Datum, Reading, Readings, Scalar, ValueKind};
+use super::reading::{Datum, PortReadings, Scalar, ValueKind, ValueReading};
 use super::request::OpMask;
 use crate::history::Dot;
 
@@ -16,7 +16,7 @@ pub(super) type Breach = (&'static str, String);
 pub(super) type Explanation = [OpMask; SLOTS];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(super) enum ClientPort {
     Redis,
     Http,
 }
@@ -44,15 +44,15 @@ impl Derivation<'_> {
 
 impl<'a> FactBounds<'a> {
     /// Checks all that a node shows before any end has passed.
-    pub(super) fn judge(&self, readings: &Readings) -> Result<(), Breach> {
+    pub(super) fn judge(&self, readings: &PortReadings) -> Result<(), Breach> {
         if let Some(reading) = &readings.redis {
-            self.explain(reading, Protocol::Redis)?;
+            self.explain(reading, ClientPort::Redis)?;
         } else if let Some(lost) = ValueKind::ALL.into_iter().find(|kind| self.required(*kind) != 0) {
             return Err(("nothing-lost", format!("Redis shows nothing, but a {lost:?} was not removed")));
         }
         let mut listed = [0; 4];
         for reading in &readings.http {
-            let facts = self.explain(reading, Protocol::Http)?;
+            let facts = self.explain(reading, ClientPort::Http)?;
             listed[reading.datum.kind() as usize] |= facts.iter().fold(0, |all, facts| all | facts);
         }
         let has = |kind| readings.http.iter().any(|it| it.datum.kind() == kind && !matches!(it.datum, Datum::Plain(_)));
@@ -82,7 +82,7 @@ impl<'a> FactBounds<'a> {
             .fold(event.age(), Ord::min)
     }
 
-    fn is_listed(&self, write: &KeyEvent, readings: &Readings) -> bool {
+    fn is_listed(&self, write: &KeyEvent, readings: &PortReadings) -> bool {
         readings.http.iter().any(|reading| write.intent.writes[KEY].map(Datum::Plain) == Some(reading.datum))
     }
 
@@ -101,9 +101,9 @@ impl<'a> FactBounds<'a> {
         kept & self.of_kind(kind) & !self.threatened(kind)
     }
 
-    pub(super) fn explain(&self, reading: &Reading, protocol: Protocol) -> Result<Explanation, Breach> {
+    pub(super) fn explain(&self, reading: &ValueReading, protocol: ClientPort) -> Result<Explanation, Breach> {
         let kind = reading.datum.kind();
-        let expired = self.expired(kind, protocol == Protocol::Redis);
+        let expired = self.expired(kind, protocol == ClientPort::Redis);
         let bounds_of = |slot: usize| SlotBounds {
             slot,
             may: self.may[slot] & !expired,
@@ -130,7 +130,7 @@ impl<'a> FactBounds<'a> {
                 }
             }
         }
-        let rivals = ValueKind::ALL.into_iter().filter(|other| *other != kind && protocol == Protocol::Redis);
+        let rivals = ValueKind::ALL.into_iter().filter(|other| *other != kind && protocol == ClientPort::Redis);
         match self
             .among(rivals.fold(0, |all, other| all | self.required(other)))
             .find(|it| Some(self.least_age(it)) > age)
@@ -142,7 +142,12 @@ impl<'a> FactBounds<'a> {
         }
     }
 
-    fn explain_element(&self, bounds: SlotBounds, shown: Option<Scalar>, protocol: Protocol) -> Result<OpMask, Breach> {
+    fn explain_element(
+        &self,
+        bounds: SlotBounds,
+        shown: Option<Scalar>,
+        protocol: ClientPort,
+    ) -> Result<OpMask, Breach> {
         let name = (bounds.slot - 1) % super::reading::NAMES;
         let Some(scalar) = shown else {
             let Some(lost) = self.among(bounds.must).next() else { return Ok(0) };
@@ -155,8 +160,8 @@ impl<'a> FactBounds<'a> {
     fn explain_string(
         &self,
         bounds: SlotBounds,
-        reading: &Reading,
-        protocol: Protocol,
+        reading: &ValueReading,
+        protocol: ClientPort,
     ) -> Result<Derivation<'a>, Breach> {
         let scalar = match reading.datum {
             Datum::Plain(scalar) => scalar,
@@ -168,9 +173,9 @@ impl<'a> FactBounds<'a> {
         let bounds = SlotBounds { may: self.may[KEY], ..bounds };
         let fits = |found: &Derivation| match (protocol, reading.datum) {
             _ if found.adds != 0 && found.facts() & !unexpired != 0 => false,
-            (Protocol::Redis, _) => self.is_complete(bounds, *found),
-            (Protocol::Http, Datum::Plain(_)) => found.adds == 0,
-            (Protocol::Http, _) => {
+            (ClientPort::Redis, _) => self.is_complete(bounds, *found),
+            (ClientPort::Http, Datum::Plain(_)) => found.adds == 0,
+            (ClientPort::Http, _) => {
                 let is_continued = found.base.is_none_or(|base| self.is_continued(base));
                 found.adds != 0 && is_continued && bounds.must & self.adds(KEY) & !found.adds == 0
             }
@@ -237,7 +242,7 @@ impl<'a> FactBounds<'a> {
             && self.among(must).filter(|event| event.intent.writes[slot].is_some()).all(loses)
     }
 
-    fn mismatch(&self, bounds: SlotBounds, scalar: Scalar, subject: &str, protocol: Protocol) -> Breach {
+    fn mismatch(&self, bounds: SlotBounds, scalar: Scalar, subject: &str, protocol: ClientPort) -> Breach {
         let is_derived = |may| self.derivations(SlotBounds { may, ..bounds }, scalar).next().is_some();
         let property = match (is_derived(bounds.may), is_derived(self.may[bounds.slot]), is_derived(OpMask::MAX)) {
             (true, ..) => "nothing-lost",

@@ -1,9 +1,9 @@
 //! Turns a request into an event: which earlier facts and ends it removes, by rule 1 and its documented exceptions.
 
 use super::bounds::FactBounds;
-use super::event::{EventTimes, Intent, KEY, KeyEvent, Reach, SLOTS, mask, slots_of};
-use super::explain::{Explanation, Protocol};
-use super::reading::{FOREVER, Millis, Reading, Readings, Scalar, ValueKind};
+use super::event::{Consequences, EventTimes, Intent, KEY, KeyEvent, SLOTS, mask, slots_of};
+use super::explain::{ClientPort, Explanation};
+use super::reading::{FOREVER, Millis, PortReadings, Scalar, ValueKind, ValueReading};
 use super::request::{Execution, KeyRequest, OpIdentity, OpMask};
 
 /// For this long, nodes remember which increments a reset had seen.
@@ -15,14 +15,14 @@ pub(super) struct Interpreter<'a> {
     pub(super) op: OpIdentity,
     pub(super) past: &'a FactBounds<'a>,
     /// The values that the request worked on. For a removal, those that it must leave.
-    pub(super) shown: &'a Readings,
+    pub(super) shown: &'a PortReadings,
     /// The values that HTTP showed before the request.
-    pub(super) listed: &'a [Reading],
+    pub(super) listed: &'a [ValueReading],
 }
 
 impl Interpreter<'_> {
     /// `written` has the values that the request wrote or renewed, as they are after it.
-    pub(super) fn event(&self, intent: Intent, written: &Readings) -> KeyEvent {
+    pub(super) fn event(&self, intent: Intent, written: &PortReadings) -> KeyEvent {
         let Execution { request, past, is_old, .. } = self.execution;
         let kinds = ValueKind::ALL.map(|kind| written.iter().any(|reading| reading.datum.kind() == kind));
         let end = written.iter().next().map_or(FOREVER, |reading| reading.end);
@@ -70,10 +70,10 @@ impl Interpreter<'_> {
     }
 
     /// A removal of the whole key takes what its client had seen. It leaves a part whole unless it had seen all of it.
-    fn reset(&self, context: Option<OpMask>) -> Reach {
+    fn reset(&self, context: Option<OpMask>) -> Consequences {
         let Execution { past, is_large, .. } = *self.execution;
         let seen = context.unwrap_or(past) & past;
-        let mut reach = Reach { takes: [seen; SLOTS], takes_ends: seen, ..Reach::default() };
+        let mut reach = Consequences { takes: [seen; SLOTS], takes_ends: seen, ..Consequences::default() };
         for slot in (0..SLOTS).filter(|_| seen != past) {
             let adds = self.past.adds(slot);
             for unseen in self.past.among(adds & self.past.may[slot] & !seen) {
@@ -101,12 +101,12 @@ impl Interpreter<'_> {
 
     /// Any other request continues the values that its node showed. It may remove hidden facts, and a write removes the
     /// values that lose.
-    fn change(&self, intent: &Intent, kinds: [bool; 4]) -> Reach {
+    fn change(&self, intent: &Intent, kinds: [bool; 4]) -> Consequences {
         let Execution { request, past, is_large, .. } = self.execution;
         let shown = self.explanation(self.shown.redis, &self.shown.http);
         let listed = if intent.sets_end && !intent.writes_value { self.explanation(None, self.listed) } else { shown };
         let is_removal = *request == KeyRequest::Removal;
-        let mut reach = Reach::default();
+        let mut reach = Consequences::default();
         for kind in ValueKind::ALL {
             let (events, hidden) = (self.past.of_kind(kind), self.past.threatened(kind));
             let loses = intent.writes_value && !kinds[kind as usize];
@@ -146,17 +146,17 @@ impl Interpreter<'_> {
     }
 
     /// Returns the facts of some values; none if the key is inexact.
-    fn explanation(&self, redis: Option<Reading>, http: &[Reading]) -> Explanation {
-        let redis = redis.iter().map(|reading| (reading, Protocol::Redis));
+    fn explanation(&self, redis: Option<ValueReading>, http: &[ValueReading]) -> Explanation {
+        let redis = redis.iter().map(|reading| (reading, ClientPort::Redis));
         let mut all = [0; SLOTS];
-        for (reading, protocol) in redis.chain(http.iter().map(|reading| (reading, Protocol::Http))) {
+        for (reading, protocol) in redis.chain(http.iter().map(|reading| (reading, ClientPort::Http))) {
             let facts = self.past.explain(reading, protocol).unwrap_or_default();
             all = std::array::from_fn(|slot| all[slot] | facts[slot]);
         }
         all
     }
 
-    fn forget_old_resets(&self, reach: &mut Reach) {
+    fn forget_old_resets(&self, reach: &mut Consequences) {
         for old in self.past.iter().filter(|old| old.times.earliest + WEEK <= self.execution.now) {
             for slot in 0..SLOTS {
                 reach.forgets[slot] |= old.reach.takes[slot] | old.reach.may_take[slot];

@@ -44,7 +44,7 @@ use bounds::FactBounds;
 use event::{Intent, KEY, KeyEvent, mask};
 use explain::Breach;
 use meaning::Interpreter;
-pub use reading::{Datum, FOREVER, Millis, NAMES, Reading, Readings, Scalar, ValueKind};
+pub use reading::{Datum, FOREVER, Millis, NAMES, PortReadings, Scalar, ValueKind, ValueReading};
 use redis::RedisKey;
 pub use request::{Execution, KeyRequest, OpIdentity, OpMask, RedisCommand, RedisReply};
 
@@ -54,14 +54,14 @@ const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
 
 /// Reads what a node shows of the key at a cluster time.
-pub type KeyReader<'a> = &'a dyn Fn(Millis) -> Readings;
+pub type KeyProbe<'a> = &'a dyn Fn(Millis) -> PortReadings;
 
 /// The oracle for one key.
 #[derive(Default)]
 pub struct KeyOracle {
     events: Vec<KeyEvent>,
     /// For each set of events that a node had, what it showed before any end.
-    observed: BTreeMap<OpMask, Readings>,
+    observed: BTreeMap<OpMask, PortReadings>,
     /// How many states were judged by all five rules, and how many only by those that hold for release 0.2.0.
     pub exact_states: u64,
     pub inexact_states: u64,
@@ -70,13 +70,13 @@ pub struct KeyOracle {
 /// The meaning of a request, the values that it worked on, and the values that it leaves of them.
 struct Expectation {
     intent: Intent,
-    shown: Readings,
-    written: Readings,
+    shown: PortReadings,
+    written: PortReadings,
 }
 
 impl KeyOracle {
     /// Judges a node that has the ops `held`.
-    pub fn observe(&mut self, held: OpMask, read: KeyReader<'_>) -> Result<(), Violation> {
+    pub fn observe(&mut self, held: OpMask, read: KeyProbe<'_>) -> Result<(), Violation> {
         self.judge(held, read).map_err(violation)
     }
 
@@ -87,8 +87,8 @@ impl KeyOracle {
     pub fn execute(
         &mut self,
         execution: &Execution,
-        before: &Readings,
-        read: KeyReader<'_>,
+        before: &PortReadings,
+        read: KeyProbe<'_>,
         durable: &[(Millis, OpMask)],
     ) -> Result<(), Violation> {
         let Execution { request, op, past, now, .. } = execution;
@@ -100,8 +100,8 @@ impl KeyOracle {
                 if is_exact && !bounds.has_unseen_cleared {
                     self.check_removal(execution, &earlier, read, durable).map_err(violation)?;
                 }
-                let shown = Readings { redis: before.redis, ..earlier.at(now - MINUTE) };
-                Expectation { intent: Intent::default(), shown, written: Readings::default() }
+                let shown = PortReadings { redis: before.redis, ..earlier.at(now - MINUTE) };
+                Expectation { intent: Intent::default(), shown, written: PortReadings::default() }
             }
             _ => {
                 let is_exact = is_exact && !may_join_lives(execution, before, &bounds);
@@ -115,7 +115,7 @@ impl KeyOracle {
         self.observe(past | 1 << op.number, read)
     }
 
-    fn judge(&mut self, held: OpMask, read: KeyReader<'_>) -> Result<(), Breach> {
+    fn judge(&mut self, held: OpMask, read: KeyProbe<'_>) -> Result<(), Breach> {
         let held = held & mask(self.events.iter());
         let readings = read(0);
         if let Some(first) = self.observed.get(&held) {
@@ -142,15 +142,15 @@ impl KeyOracle {
     fn check_removal(
         &self,
         Execution { past, now, .. }: &Execution,
-        earlier: &Readings,
-        read: KeyReader<'_>,
+        earlier: &PortReadings,
+        read: KeyProbe<'_>,
         durable: &[(Millis, OpMask)],
     ) -> Result<(), Breach> {
         let later = read(0);
         compare("invisible-removal", &later.at(*now).redis, &earlier.at(*now).redis)?;
         compare("invisible-removal", &later.at(now - MINUTE).http, &earlier.at(now - MINUTE).http)?;
         let removed = earlier.http.iter().filter(|it| it.datum.kind().is_collection() && !later.http.contains(it));
-        for Reading { end, .. } in removed.filter(|it| *now < it.end.saturating_add(DAY)) {
+        for ValueReading { end, .. } in removed.filter(|it| *now < it.end.saturating_add(DAY)) {
             let awaited = durable.iter().rfind(|(moment, _)| moment < end).map_or(0, |(_, ops)| *ops);
             let missed = self.events.iter().find(|event| event.is_in(awaited & !past));
             if let Some(missed) = missed.filter(|_| !self.events.iter().any(|event| event.is_old)) {
@@ -163,7 +163,7 @@ impl KeyOracle {
 
 /// Whether a node whose clock is behind may find an expired number still live, beside the counter that began after its end;
 /// or the reverse. Its renewal reaches both, and the Redis port then adds them up.
-fn may_join_lives(execution: &Execution, before: &Readings, bounds: &FactBounds) -> bool {
+fn may_join_lives(execution: &Execution, before: &PortReadings, bounds: &FactBounds) -> bool {
     let KeyRequest::Commands(commands) = &execution.request else { return false };
     commands.iter().any(|(command, _)| matches!(command, RedisCommand::Expire(_) | RedisCommand::Persist))
         && before.http.iter().filter(|it| it.datum.kind() == ValueKind::Number).count() > 1
@@ -172,13 +172,18 @@ fn may_join_lives(execution: &Execution, before: &Readings, bounds: &FactBounds)
 }
 
 /// Checks the answer to a client, and what the node shows `after` the request.
-fn expect(execution: &Execution, before: &Readings, after: &Readings, is_exact: bool) -> Result<Expectation, Breach> {
+fn expect(
+    execution: &Execution,
+    before: &PortReadings,
+    after: &PortReadings,
+    is_exact: bool,
+) -> Result<Expectation, Breach> {
     let now = execution.now;
-    let on_http = |http: Vec<Reading>| Readings { redis: None, http };
+    let on_http = |http: Vec<ValueReading>| PortReadings { redis: None, http };
     let (intent, written) = match execution.request {
         KeyRequest::Commands(ref commands) => return expect_redis(commands, execution, before, after, is_exact),
         KeyRequest::Put { value, ttl, .. } => {
-            let written = Reading { datum: Datum::Plain(value), end: now.saturating_add(ttl) };
+            let written = ValueReading { datum: Datum::Plain(value), end: now.saturating_add(ttl) };
             (Intent::of_write(value, ttl != FOREVER), vec![written])
         }
         KeyRequest::Delete { .. } | KeyRequest::Removal => (Intent::of_delete(), Vec::new()),
@@ -186,13 +191,13 @@ fn expect(execution: &Execution, before: &Readings, after: &Readings, is_exact: 
             if is_exact {
                 compare("http-answers", &is_missing, &before.http.is_empty())?;
             }
-            let renewed = before.http.iter().map(|reading| Reading { end: now.saturating_add(ttl), ..*reading });
+            let renewed = before.http.iter().map(|reading| ValueReading { end: now.saturating_add(ttl), ..*reading });
             (if is_missing { Intent::default() } else { Intent::of_renewal() }, renewed.collect())
         }
         KeyRequest::Add { amount, ttl, sum } => {
             let (old, end) = match before.http[..] {
                 [] => (Some(0), FOREVER),
-                [Reading { datum: Datum::Counter(old), end }] => (Some(old), end),
+                [ValueReading { datum: Datum::Counter(old), end }] => (Some(old), end),
                 _ => (None, FOREVER),
             };
             if is_exact {
@@ -202,7 +207,10 @@ fn expect(execution: &Execution, before: &Readings, after: &Readings, is_exact: 
             let mut intent = Intent { resets, sets_end, writes_value: true, ..Intent::default() };
             intent.add(KEY, amount);
             let end = ttl.map_or(end, |ttl| now.saturating_add(ttl));
-            (intent, sum.map_or_else(|| before.http.clone(), |sum| vec![Reading { datum: Datum::Counter(sum), end }]))
+            (
+                intent,
+                sum.map_or_else(|| before.http.clone(), |sum| vec![ValueReading { datum: Datum::Counter(sum), end }]),
+            )
         }
     };
     let has_context =
@@ -216,8 +224,8 @@ fn expect(execution: &Execution, before: &Readings, after: &Readings, is_exact: 
 fn expect_redis(
     commands: &[(RedisCommand, RedisReply)],
     execution: &Execution,
-    before: &Readings,
-    after: &Readings,
+    before: &PortReadings,
+    after: &PortReadings,
     is_exact: bool,
 ) -> Result<Expectation, Breach> {
     let mut key = RedisKey::new(before.redis, execution.now);
@@ -237,13 +245,13 @@ fn expect_redis(
     }
     // In the old forms, an increment of a plain number writes the sum as a plain number.
     let was_plain = !key.intent.resets && !before.http.iter().any(|it| matches!(it.datum, Datum::Counter(_)));
-    if let Some(Reading { datum: Datum::Plain(sum), .. }) = key.value.filter(|_| execution.is_old)
+    if let Some(ValueReading { datum: Datum::Plain(sum), .. }) = key.value.filter(|_| execution.is_old)
         && key.intent.adds[KEY].is_some()
         && (was_plain || key.intent.writes[KEY].is_some())
     {
         key.intent = Intent::of_write(sum, key.intent.sets_end);
     }
-    let on_redis = |redis| Readings { redis, http: Vec::new() };
+    let on_redis = |redis| PortReadings { redis, http: Vec::new() };
     Ok(Expectation { intent: key.intent, shown: on_redis(before.redis), written: on_redis(key.value) })
 }
 

@@ -39,17 +39,17 @@ pub enum Datum {
 
 /// A value and its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reading {
+pub struct ValueReading {
     pub datum: Datum,
     pub end: Millis,
 }
 
 /// What both ports show at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readings {
-    pub redis: Option<Reading>,
+pub struct PortReadings {
+    pub redis: Option<ValueReading>,
     /// The siblings, sorted.
-    pub http: Vec<Reading>,
+    pub http: Vec<ValueReading>,
 }
 
 impl Scalar {
@@ -76,15 +76,15 @@ impl Datum {
     }
 }
 
-impl Readings {
+impl PortReadings {
     /// Iterates over the values of both ports.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Reading> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ValueReading> {
         self.redis.iter().chain(&self.http)
     }
 
     /// Returns what must remain at a later moment, if nothing but time passes.
     pub(super) fn at(&self, now: Millis) -> Self {
-        let is_live = |reading: &Reading| now < reading.end;
+        let is_live = |reading: &ValueReading| now < reading.end;
         Self { redis: self.redis.filter(is_live), http: self.http.iter().copied().filter(is_live).collect() }
     }
 }

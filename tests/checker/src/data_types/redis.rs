@@ -1,19 +1,19 @@
 //! One key of a single Redis server. It gives the replies, and notes what the commands mean for other nodes.
 
 use super::event::{Intent, KEY, element_slot};
-use super::reading::{Datum, FOREVER, Millis, NAMES, Reading, Scalar, ValueKind};
+use super::reading::{Datum, FOREVER, Millis, NAMES, Scalar, ValueKind, ValueReading};
 use super::request::{RedisCommand, RedisReply};
 
 type Elements = [Option<Scalar>; NAMES];
 
 pub(super) struct RedisKey {
-    pub(super) value: Option<Reading>,
+    pub(super) value: Option<ValueReading>,
     pub(super) intent: Intent,
     now: Millis,
 }
 
 impl RedisKey {
-    pub(super) fn new(value: Option<Reading>, now: Millis) -> Self {
+    pub(super) fn new(value: Option<ValueReading>, now: Millis) -> Self {
         Self { value, intent: Intent::default(), now }
     }
 
@@ -28,7 +28,7 @@ impl RedisKey {
             RedisCommand::Set { value, ttl, .. } => {
                 let end = ttl.map_or(self.end(), |ttl| self.now.saturating_add(ttl));
                 self.intent = Intent::of_write(value, ttl.map_or(self.intent.sets_end, |ttl| ttl != FOREVER));
-                self.value = Some(Reading { datum: Datum::Plain(value), end });
+                self.value = Some(ValueReading { datum: Datum::Plain(value), end });
                 RedisReply::Flag(true)
             }
             RedisCommand::IncrBy(amount) => {
@@ -87,7 +87,7 @@ impl RedisKey {
             self.delete();
         }
         self.intent.writes_value = true;
-        self.value = Some(Reading { datum, end: self.end() });
+        self.value = Some(ValueReading { datum, end: self.end() });
     }
 
     fn delete(&mut self) {

@@ -1,6 +1,6 @@
 //! What a node was asked to do with one key, and what it answered.
 
-use super::reading::{Millis, Reading, Scalar, ValueKind};
+use super::reading::{Millis, Scalar, ValueKind, ValueReading};
 use crate::history::Dot;
 
 /// A set of ops, with one bit for each. Ops are numbered in the order in which nodes accepted them.
@@ -35,7 +35,7 @@ pub enum RedisCommand {
 pub enum RedisReply {
     Flag(bool),
     Value(Option<Scalar>),
-    Whole(Option<Reading>),
+    Whole(Option<ValueReading>),
     WrongType,
     NotANumber,
 }

@@ -1,16 +1,16 @@
 //! Requests: a node carries them out, and the oracle of each key judges them.
 
 use causeway_checker::data_types::{
-    Datum, Execution, KeyRequest, OpIdentity, OpMask, Reading, Readings, RedisCommand, ValueKind,
+    Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, ValueKind, ValueReading,
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
 use causeway_protocol::types::{Add, Change, Key, Keyspace, Life, Value};
 
-use super::member::MemberNode;
+use super::member::SimulatedMember;
 use super::ports::{self, LIMITS};
 use super::scenario::{Forms, KeyCall};
-use super::{Judgement, Stage, located};
+use super::{Judgement, SmallCluster, located};
 use crate::session::dot;
 
 /// A write that is ready for the replica, and what the oracles must know of it.
@@ -21,16 +21,17 @@ pub(super) struct Submission {
     pub(super) requests: Vec<(usize, KeyRequest)>,
 }
 
-impl Stage {
+impl SmallCluster {
     pub(super) fn request(&mut self, node: usize, call: &KeyCall) -> Judgement {
         let submission = match *call {
             KeyCall::Commands(ref commands) => self.transact(node, commands),
             KeyCall::SetAgain(key, ttl) => {
-                let Readings { redis: Some(Reading { datum: Datum::Plain(value), .. }), http } = self.read(node, key)
+                let PortReadings { redis: Some(ValueReading { datum: Datum::Plain(value), .. }), http } =
+                    self.read(node, key)
                 else {
                     return Ok(());
                 };
-                if !matches!(http[..], [Reading { datum: Datum::Plain(_), .. }]) {
+                if !matches!(http[..], [ValueReading { datum: Datum::Plain(_), .. }]) {
                     return Ok(());
                 }
                 self.record.coverage.count("string written again");
@@ -55,7 +56,7 @@ impl Stage {
         self.submit(node, submission)
     }
 
-    fn read(&mut self, node: usize, key: usize) -> Readings {
+    fn read(&mut self, node: usize, key: usize) -> PortReadings {
         self.nodes[node].with_staged(self.time, |records, now| ports::read(records, &self.keys[key], now.0))
     }
 
@@ -101,7 +102,7 @@ impl Stage {
             let count = |key: &Key| records.siblings(key).map_or(0, |siblings| siblings.tally.records());
             (now.0, self.keys.iter().map(count).sum::<u64>())
         });
-        let MemberNode { held: past, is_old, .. } = self.nodes[node];
+        let SimulatedMember { held: past, is_old, .. } = self.nodes[node];
         let is_old = is_old && self.layout.forms != Forms::OldInSecret;
         let is_large = records > self.layout.max_removed_elements as u64;
         let append = self.write(node, entries, replaces);

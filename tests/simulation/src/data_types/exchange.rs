@@ -8,10 +8,10 @@ use causeway_protocol::replica::{Effect, Input, PeerState, Push, Replaces, Reque
 use causeway_protocol::types::Change;
 
 use super::clients::Submission;
-use super::{Judgement, Stage, bits};
+use super::{Judgement, SmallCluster, bits};
 use crate::volume::StateBuilder;
 
-impl Stage {
+impl SmallCluster {
     pub(super) fn deliver(&mut self, from: usize, to: usize, choice: Option<usize>) -> Judgement {
         let lacks = self.nodes[from].durable & !self.nodes[to].held;
         if lacks == 0 {

@@ -11,7 +11,7 @@ use super::scenario::{Forms, Layout};
 use crate::machine::peers;
 use crate::volume::{Commit, StateBuilder, Volume};
 
-pub(super) struct MemberNode {
+pub(super) struct SimulatedMember {
     pub(super) replica: Replica,
     pub(super) volume: Volume,
     /// The ops on the volume, and those together with the staged ones.
@@ -29,7 +29,7 @@ pub(super) struct MemberNode {
     started: Millis,
 }
 
-impl MemberNode {
+impl SimulatedMember {
     pub(super) fn new(index: usize, layout: Layout, seed: Seed, time: Millis) -> Self {
         let id = NodeId(index as u32);
         let mut node = Self {

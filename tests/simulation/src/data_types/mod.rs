@@ -1,5 +1,5 @@
 //! Simulates clients of the data types. The replicas, the keyspace, the formats and the merge of states are the real ones.
-//! There is no network: a [`Scenario`] says which node gets which op, and when. So a run is short and full of conflicts.
+//! There is no network: a [`TypesScenario`] says which node gets which op, and when. So a run is short and full of conflicts.
 //!
 //! After every change of a node, the checker's oracle judges what the node shows. At the end, every key is deleted or
 //! expires, and the nodes must remove all of its records.
@@ -18,8 +18,8 @@ use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::replica::{Effect, Op, Seed};
 use causeway_protocol::types::Key;
-use member::MemberNode;
-use scenario::{KeyCall, Layout, Move, Scenario};
+use member::SimulatedMember;
+use scenario::{KeyCall, Layout, Move, TypesScenario};
 
 use crate::recorder::Record;
 
@@ -32,10 +32,10 @@ const LAST_REMOVALS: usize = 16;
 
 type Judgement = Result<(), Violation>;
 
-struct Stage {
+struct SmallCluster {
     layout: Layout,
     time: Millis,
-    nodes: Vec<MemberNode>,
+    nodes: Vec<SimulatedMember>,
     keys: Vec<Key>,
     oracles: Vec<KeyOracle>,
     /// All ops in the order of their bits, each with the ops that its node had.
@@ -49,11 +49,11 @@ struct Stage {
 }
 
 /// Plays a scenario until its first violation. The same scenario gives the same record.
-pub fn play(scenario: &Scenario, traced: bool) -> (Record, Report) {
-    let mut stage = Stage::new(scenario, traced);
+pub fn play(scenario: &TypesScenario, traced: bool) -> (Record, Report) {
+    let mut stage = SmallCluster::new(scenario, traced);
     let outcome = catch_unwind(AssertUnwindSafe(|| stage.run(scenario)));
     let violation = outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err);
-    let Stage { oracles, record, .. } = stage;
+    let SmallCluster { oracles, record, .. } = stage;
     let checked = [
         ("states, by all rules", oracles.iter().map(|oracle| oracle.exact_states).sum()),
         ("states with conflicts of release 0.2.0", oracles.iter().map(|oracle| oracle.inexact_states).sum()),
@@ -61,10 +61,11 @@ pub fn play(scenario: &Scenario, traced: bool) -> (Record, Report) {
     (record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
 }
 
-impl Stage {
-    fn new(Scenario { seed, layout, .. }: &Scenario, traced: bool) -> Self {
+impl SmallCluster {
+    fn new(TypesScenario { seed, layout, .. }: &TypesScenario, traced: bool) -> Self {
         let mut rng = fastrand::Rng::with_seed(*seed);
-        let node = |index| MemberNode::new(index, *layout, Seed { boot: rng.u64(..), random: rng.u64(..) }, BEGIN_MS);
+        let node =
+            |index| SimulatedMember::new(index, *layout, Seed { boot: rng.u64(..), random: rng.u64(..) }, BEGIN_MS);
         Self {
             layout: *layout,
             time: BEGIN_MS,
@@ -79,7 +80,7 @@ impl Stage {
         }
     }
 
-    fn run(&mut self, scenario: &Scenario) -> Judgement {
+    fn run(&mut self, scenario: &TypesScenario) -> Judgement {
         self.say(|| format!("{:?}", scenario.layout));
         for (pause, next) in &scenario.moves {
             self.time += pause;
@@ -103,7 +104,7 @@ impl Stage {
                 return if commits { self.commit(node) } else { Ok(()) };
             }
             Move::ReadContext(node) => {
-                let MemberNode { volume, durable, .. } = &self.nodes[node];
+                let SimulatedMember { volume, durable, .. } = &self.nodes[node];
                 self.context = Some((CausalContext::of_state(volume.vector()), *durable));
             }
             Move::Deliver { from, to, choice } => self.deliver(from, to, choice)?,
@@ -157,7 +158,7 @@ impl Stage {
 
     /// Lets the oracle judge what a node's volume shows.
     fn observe(&mut self, node: usize) -> Judgement {
-        let MemberNode { volume, durable, .. } = &self.nodes[node];
+        let SimulatedMember { volume, durable, .. } = &self.nodes[node];
         let at = (self.time - BEGIN_MS) * 1_000;
         for (key, oracle) in self.keys.iter().zip(&mut self.oracles) {
             let ops = || Vec::from_iter(bits(*durable));

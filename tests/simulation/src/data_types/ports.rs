@@ -1,7 +1,7 @@
 //! What the two ports make of the records, in the checker's own types. Commands use the keyspace as the Redis port does.
 
 use causeway_checker::data_types::{
-    Datum, FOREVER, Millis, NAMES, Reading, Readings, RedisCommand, RedisReply, Scalar, ValueKind,
+    Datum, FOREVER, Millis, NAMES, PortReadings, RedisCommand, RedisReply, Scalar, ValueKind, ValueReading,
 };
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{
@@ -56,7 +56,7 @@ fn collection(kind: CollectionType, len: u64, found: impl Iterator<Item = Elemen
 }
 
 /// Reads a key on both ports. HTTP reads the elements in reverse.
-pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> Readings {
+pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> PortReadings {
     let redis = read_whole(&Keyspace::new(records, LIMITS, WallMs(now)), key).expect(READABLE);
     let mut http = Vec::new();
     for sibling in records.siblings(key).expect(READABLE).show(WallMs(now)).iter() {
@@ -69,19 +69,19 @@ pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> Readings 
                 collection(it.kind, it.len(key, records).expect(READABLE), elements)
             }
         };
-        http.push(Reading { datum, end: sibling.expiry.at.0 });
+        http.push(ValueReading { datum, end: sibling.expiry.at.0 });
     }
     http.sort_unstable();
-    Readings { redis, http }
+    PortReadings { redis, http }
 }
 
-fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<Reading>, KeyspaceError> {
+fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, KeyspaceError> {
     let Some(item) = keys.get(key)? else { return Ok(None) };
     let datum = match item.collection().map(|it| it.kind) {
         Some(kind) => collection(kind, keys.len(key, kind)?, keys.elements(key, kind, &NameRange::of(kind))?.flatten()),
         None => Datum::Plain(string(&item.value)),
     };
-    Ok(Some(Reading { datum, end: item.life.end(keys.now()).map_or(FOREVER, |end| end.0) }))
+    Ok(Some(ValueReading { datum, end: item.life.end(keys.now()).map_or(FOREVER, |end| end.0) }))
 }
 
 /// Describes what a key shows before any end, and its records.

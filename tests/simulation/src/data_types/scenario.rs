@@ -15,7 +15,7 @@ const BASE_BIT: u32 = 48;
 const SKEWS_MS: [i64; 6] = [0, 700, 9_000, 45_000, 90_000, 86_400_000];
 
 #[derive(Clone, Debug)]
-pub struct Scenario {
+pub struct TypesScenario {
     pub seed: u64,
     pub layout: Layout,
     /// Each move, after the milliseconds that pass before it.
@@ -109,7 +109,7 @@ enum KeyUsage {
     Mixed,
 }
 
-struct Generator {
+struct ScenarioGenerator {
     rng: Rng,
     layout: Layout,
     usages: Vec<KeyUsage>,
@@ -128,23 +128,23 @@ struct Generator {
     values: u32,
 }
 
-pub fn generate(seed: u64) -> Scenario {
+pub fn generate(seed: u64) -> TypesScenario {
     let forms = if seed % 8 == 7 { Forms::OldAtFirst } else { Forms::New };
     generate_with(seed, forms)
 }
 
-pub fn generate_with(seed: u64, forms: Forms) -> Scenario {
-    let mut generator = Generator::new(seed, forms);
+pub fn generate_with(seed: u64, forms: Forms) -> TypesScenario {
+    let mut generator = ScenarioGenerator::new(seed, forms);
     let count = generator.rng.usize(16..40);
     let mut moves = Vec::with_capacity(2 * count);
     if forms == Forms::OldAtFirst {
         generator.old_phase(&mut moves);
     }
     moves.extend((0..count).map(|_| (generator.pause(), generator.any_move())));
-    Scenario { seed, layout: generator.layout, moves }
+    TypesScenario { seed, layout: generator.layout, moves }
 }
 
-impl Scenario {
+impl TypesScenario {
     /// Drops all moves but those at these indices, which keep their times.
     pub fn keep_only(&mut self, places: &[usize]) {
         let mut waited = 0;
@@ -155,7 +155,7 @@ impl Scenario {
     }
 }
 
-impl Generator {
+impl ScenarioGenerator {
     fn new(seed: u64, forms: Forms) -> Self {
         use KeyUsage::{Counter, Hash, HashOfCounters, Mixed, Set, String};
         let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
