@@ -235,8 +235,9 @@ impl Rewrite<'_> {
         let DueGarbage(chores) = siblings.garbage(horizon);
         // An old map goes first, or the removal of an element would uncover its field. A newer head keeps the end.
         let is_old_map_beneath = |it: &Sibling| {
-            let has_end = |head: &Sibling| {
-                head.meta.is_some() && head.value.collection_type().is_some() && head.expiry >= it.expiry
+            let has_end = |other: &Sibling| {
+                let head = collection::head(siblings, CollectionType::Hash, other).filter(|_| other.meta.is_some());
+                head.is_some_and(|head| head.expiry >= it.expiry)
             };
             it.meta.is_none() && siblings.iter().any(has_end)
         };

@@ -23,12 +23,13 @@ impl Lifetime {
         Self { since: head.meta().since, written: head.meta().written, expiry: head.expiry }
     }
 
-    /// For a sibling that names no times. Its expiry tells the cluster time of the last write or touch that set one. Its
-    /// node's wall clock tells the rest, unless that was so far ahead that the sibling would begin after its end.
+    /// For a sibling that names no times. Its node's wall clock tells when it began, which no touch changes; unless that
+    /// clock was so far ahead that the sibling would begin after its end. Its expiry tells when that was set.
     pub(super) fn of_plain(sibling: &Sibling) -> Self {
         let (expiry, wall) = (sibling.expiry, sibling.hlc.wall());
         let set = expiry.end().map_or(wall, |end| WallMs(end.0.saturating_sub(expiry.ttl_ms)));
-        Self { since: set.min(wall), written: if wall < expiry.at { set.max(wall) } else { set }, expiry }
+        let since = if wall < expiry.at { wall } else { set };
+        Self { since, written: since.max(set), expiry }
     }
 
     /// Returns the last life of the heads.
