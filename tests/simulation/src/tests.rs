@@ -66,9 +66,11 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 /// - 10949: an increment that took a newer base left the older one as a sibling.
 /// - 11184: with a clock that was behind, a renewal parted a counter from its base.
 /// - 27348, 37991: an end that a write had replaced held again.
+/// - 150975: the removal of an old map took the end of its hash with it.
+/// - 166013: a renewal moved the beginning of a number that had kept an earlier end.
 #[test]
 fn seeds_of_data_types_that_failed_once_pass() {
-    for seed in [555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991] {
+    for seed in [555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013] {
         assert_eq!(Suite::Types.play(seed, None, false).1.violations, [], "seed {seed}");
     }
 }

@@ -36,7 +36,7 @@ impl Interpreter<'_> {
             op: self.op,
             bit: 1 << self.op.number,
             past: *past,
-            times: self.times(&intent, kinds, end),
+            times: self.times(&intent, kinds),
             intent,
             kinds,
             end,
@@ -46,15 +46,13 @@ impl Interpreter<'_> {
         }
     }
 
-    fn times(&self, intent: &Intent, kinds: [bool; 4], end: Millis) -> EventTimes {
+    fn times(&self, intent: &Intent, kinds: [bool; 4]) -> EventTimes {
         let now = self.execution.now;
         // A plain number has no room for its cluster time, so its writer's wall clock may count.
         let is_plain_number = matches!(intent.writes[KEY], Some(Scalar::Number(_)));
         let wall = if is_plain_number { self.op.hlc >> 16 } else { now };
         let (earliest, latest) = (now.min(wall), now.max(wall));
-        // A write that keeps the end continues the life in which that was set.
-        let setters = self.past.iter().filter(|it| is_plain_number && end != FOREVER && it.end == end);
-        let mut since = setters.map(|it| it.times.earliest).fold(earliest, Millis::min);
+        let mut since = earliest;
         for kind in ValueKind::ALL.into_iter().filter(|kind| kinds[*kind as usize] && !intent.resets) {
             let facts = slots_of(kind).fold(0, |facts, slot| facts | self.past.may[slot]);
             let life = self.past.among((facts | self.past.may_end) & !self.past.expired(kind, false));
@@ -128,8 +126,11 @@ impl Interpreter<'_> {
                 reach.forgets[slot] |= if reach.clears[slot] { *past } else { 0 };
             }
             if kinds[kind as usize] && (kind.is_collection() || intent.sets_end) {
-                // The end of a renewal through HTTP may also be that of a value that had expired.
-                let others = mask(self.past.iter().filter(|it| (0..4).any(|other| it.kinds[other] && !kinds[other])));
+                // A renewal gives its end to all live values, and it stays that of the others.
+                let ends_other = |it: &&KeyEvent| {
+                    ValueKind::ALL.into_iter().any(|other| !kinds[other as usize] && self.past.can_end(it, other))
+                };
+                let others = mask(self.past.iter().filter(ends_other));
                 let plain = if kind.is_collection() { 0 } else { !(shown[KEY] & listed[KEY]) };
                 reach.takes_ends |= events & !hidden & !others & !plain;
             }

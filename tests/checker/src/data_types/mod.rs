@@ -104,7 +104,7 @@ impl KeyOracle {
                 Expectation { intent: Intent::default(), shown, written: PortReadings::default() }
             }
             _ => {
-                let is_exact = is_exact && !may_join_lives(execution, before, &bounds);
+                let is_exact = is_exact && !may_join_lives(execution, &bounds);
                 expect(execution, before, &read(*now), is_exact).map_err(violation)?
             }
         };
@@ -161,14 +161,16 @@ impl KeyOracle {
     }
 }
 
-/// Whether a node whose clock is behind may find an expired number still live, beside the counter that began after its end;
-/// or the reverse. Its renewal reaches both, and the Redis port then adds them up.
-fn may_join_lives(execution: &Execution, before: &PortReadings, bounds: &FactBounds) -> bool {
+/// Whether a wrong clock may let a renewal change a sum. A plain number and a counter that did not know of each other are
+/// added up if their lives overlap. A node whose clock is behind one of them can move an end across its beginning.
+fn may_join_lives(execution: &Execution, bounds: &FactBounds) -> bool {
     let KeyRequest::Commands(commands) = &execution.request else { return false };
+    let facts = bounds.among(bounds.may[KEY]).filter(|event| event.is_of(ValueKind::Number));
     commands.iter().any(|(command, _)| matches!(command, RedisCommand::Expire(_) | RedisCommand::Persist))
-        && before.http.iter().filter(|it| it.datum.kind() == ValueKind::Number).count() > 1
-        && bounds.threatened(ValueKind::Number) != 0
-        && bounds.iter().any(|event| event.times.latest > execution.now)
+        && facts.clone().any(|event| event.times.latest > execution.now)
+        && facts.clone().filter(|event| event.intent.writes[KEY].is_some()).any(|write| {
+            facts.clone().any(|add| add.intent.adds[KEY].is_some() && add.bit != write.bit && !add.has_seen(write))
+        })
 }
 
 /// Checks the answer to a client, and what the node shows `after` the request.

@@ -13,11 +13,11 @@ pub mod scenario;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use causeway_checker::data_types::{FOREVER, KeyOracle, Millis, OpMask, RedisCommand};
+use causeway_checker::data_types::{Datum, FOREVER, KeyOracle, Millis, OpMask, RedisCommand, ValueKind};
 use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::replica::{Effect, Op, Seed};
-use causeway_protocol::types::Key;
+use causeway_protocol::types::{Key, KeyStates, Value};
 use member::SimulatedMember;
 use scenario::{KeyCall, Layout, Move, TypesScenario};
 
@@ -28,7 +28,7 @@ const BEGIN_MS: Millis = 1_800_000_000_000;
 /// Longer than every time to live of a scenario, with its grace period.
 const MONTH_MS: Millis = 30 * 86_400_000;
 /// How often a node may have to remove records until none is left.
-const LAST_REMOVALS: usize = 16;
+const LAST_REMOVALS: usize = 48;
 
 type Judgement = Result<(), Violation>;
 
@@ -190,7 +190,13 @@ impl SmallCluster {
         self.deliver_everywhere()?;
         let last = self.rng.usize(0..self.layout.nodes);
         for key in 0..self.keys.len() {
-            if ports::read(&self.nodes[last].volume, &self.keys[key], 0).http.iter().any(|value| value.end == FOREVER) {
+            let (volume, name) = (&self.nodes[last].volume, &self.keys[key]);
+            let values = ports::read(volume, name, 0).http;
+            // If concurrent removals took all fields of an old map, it stays until the next write or delete of its key.
+            let has_old_map =
+                volume.siblings(name).is_ok_and(|all| all.iter().any(|it| matches!(it.value, Value::OldMap(_))));
+            let has_hash = values.iter().any(|it| matches!(it.datum, Datum::Collection { kind: ValueKind::Hash, .. }));
+            if values.iter().any(|value| value.end == FOREVER) || (has_old_map && !has_hash) {
                 self.request(last, &KeyCall::Commands(vec![(key, RedisCommand::Del)]))?;
             }
         }

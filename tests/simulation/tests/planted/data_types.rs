@@ -49,7 +49,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one("newest-end-alone", &[at(LIFETIME, "«head.expiry.at > written» ||", "true")]),
     one("one-life-for-all-heads", &[at(LIFETIME, "«next < life.expiry.at» ||", "true")]),
     one("write-does-not-copy-the-end", &[at(REWRITE, "has_new_forms() => «value.life.expiry»,", "Expiry::UNSET")]),
-    one("touch-moves-a-plain-number", &[at(LIFETIME, "since: «set.min(wall)»", "set")]),
+    one("touch-moves-a-plain-number", &[at(LIFETIME, "let since = if «wall < expiry.at»", "false")]),
     one("base-is-written-with-its-parts", &[at(COUNTER, "«own.written.min(part.written)»", "part.written")]),
     // Numbers.
     one("oldest-reset-counts", &[at(RESETS, "max_by_key(|reset| «reset.part.counter»)", "!reset.part.counter")]),
