@@ -11,7 +11,7 @@ use crate::comparison::{Contender, settle, side_by_side};
 use crate::load::{Amount, KEY, Keys, Pace, Workload, run};
 use crate::process::{PATIENCE, memory};
 use crate::report::Row;
-use crate::systems::causeway::{DiskSpace, Launch, Node};
+use crate::systems::causeway::{DiskUsage, Launch, Node};
 use crate::systems::{Shape, redis};
 
 const SMALL: u64 = 10;
@@ -130,7 +130,7 @@ impl FilledNode {
     /// Sends the commands that end the large collections, and observes the node while it removes their elements.
     fn remove(&self, commands: &[String], is_smoke: bool) -> Result<Row> {
         let (process, port) = (self.node.process.id(), self.redis_port);
-        let (memory_before, disk_before) = (memory(process)?, DiskSpace::of(&self.data)?.keys);
+        let (memory_before, disk_before) = (memory(process)?, DiskUsage::of(&self.data)?.keys);
         let (progress, answered) = thread::scope(|scope| {
             let ops = self.node.ops()?;
             let sending = scope.spawn(|| {
@@ -160,7 +160,7 @@ impl FilledNode {
             .with("peak MiB before", memory_before.peak as f64 / MIB)
             .with("peak MiB after", memory(process)?.peak as f64 / MIB)
             .with("keys MB before", disk_before as f64 / 1e6)
-            .with("keys MB after", DiskSpace::of(&self.data)?.keys as f64 / 1e6);
+            .with("keys MB after", DiskUsage::of(&self.data)?.keys as f64 / 1e6);
         if let Some(time) = progress.space_back {
             row.add("space back s", time.as_secs_f64());
         }
@@ -199,7 +199,7 @@ impl RemovalProgress {
         if ops > self.ops {
             (self.ops, self.last_op) = (ops, self.began.elapsed());
         }
-        if self.space_back.is_none() && DiskSpace::of(&filled.data)?.keys <= self.disk_before / 10 {
+        if self.space_back.is_none() && DiskUsage::of(&filled.data)?.keys <= self.disk_before / 10 {
             self.space_back = Some(self.began.elapsed());
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::load::{Amount, KEY, Keys, Pace, Request, Right, Template};
 use crate::process::{PATIENCE, memory, until_idle};
 use crate::report::Row;
 use crate::systems::Shape;
-use crate::systems::causeway::{DiskSpace, Launch, Node, workload};
+use crate::systems::causeway::{DiskUsage, Launch, Node, workload};
 
 const WRITES_A_SECOND: f64 = 2_000.0;
 const CLIENTS: usize = 64;
@@ -84,7 +84,7 @@ struct Monitor<'a> {
 
 impl Monitor<'_> {
     fn sample(&mut self) -> Result<[f64; 4]> {
-        let DiskSpace { keys, log } = DiskSpace::of(&self.data)?;
+        let DiskUsage { keys, log } = DiskUsage::of(&self.data)?;
         let memory = memory(self.node.process.id())?.anonymous;
         let sample = [self.node.keys()? as f64, memory as f64 / 1e6, keys as f64 / 1e6, log as f64 / 1e6];
         self.peak = std::array::from_fn(|column| self.peak[column].max(sample[column]));

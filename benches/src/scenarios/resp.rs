@@ -22,12 +22,12 @@ const RANDOM: &str = "__rand_int__";
 const TRIAL_REQUESTS: u64 = 2_000;
 
 #[derive(Clone, Copy)]
-struct Clients {
+struct RespClients {
     connections: u64,
     pipeline: u64,
 }
 
-const CLIENTS: Clients = Clients { connections: 64, pipeline: 1 };
+const CLIENTS: RespClients = RespClients { connections: 64, pipeline: 1 };
 
 /// A command to measure, and the data that it needs.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
 
     let (many, few) = (bench.size(100_000, 100), bench.size(10_000, 100));
     for load in [strings(1), strings(many)].concat() {
-        for clients in [CLIENTS, Clients { connections: 256, ..CLIENTS }, Clients { pipeline: 16, ..CLIENTS }] {
+        for clients in [CLIENTS, RespClients { connections: 256, ..CLIENTS }, RespClients { pipeline: 16, ..CLIENTS }] {
             compare(bench, &systems, &load, clients)?;
         }
     }
@@ -120,10 +120,10 @@ fn large_keys(elements: u64) -> [RespLoad; 3] {
     ]
 }
 
-fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: Clients) -> Result<()> {
+fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: RespClients) -> Result<()> {
     let case = match clients {
-        Clients { connections, pipeline: 1 } => format!("{} by {connections} clients", load.name),
-        Clients { connections, pipeline } => format!("{} by {connections} pipelines of {pipeline}", load.name),
+        RespClients { connections, pipeline: 1 } => format!("{} by {connections} clients", load.name),
+        RespClients { connections, pipeline } => format!("{} by {connections} pipelines of {pipeline}", load.name),
     };
     if !bench.wants(&case) {
         return Ok(());
@@ -154,8 +154,8 @@ fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: Clie
 }
 
 /// Adds one round to a row, and returns the requests per second.
-fn measure(system: &System, load: &RespLoad, clients: Clients, requests: u64, row: &mut Row) -> Result<f64> {
-    let (RespLoad { command, range, .. }, Clients { connections, pipeline }) = (load, clients);
+fn measure(system: &System, load: &RespLoad, clients: RespClients, requests: u64, row: &mut Row) -> Result<f64> {
+    let (RespLoad { command, range, .. }, RespClients { connections, pipeline }) = (load, clients);
     // The generator counts in milliseconds, so it can't measure a very short run.
     let (port, requests) = (system.ports[0], requests.max(10 * connections * pipeline));
     let line = format!("-p {port} -c {connections} -r {range} -P {pipeline} -n {requests} --csv {command}");

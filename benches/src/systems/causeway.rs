@@ -94,13 +94,13 @@ impl Launch {
 }
 
 /// The bytes that a node's data directory takes.
-pub struct DiskSpace {
+pub struct DiskUsage {
     /// Everything but the log.
     pub keys: u64,
     pub log: u64,
 }
 
-impl DiskSpace {
+impl DiskUsage {
     pub fn of(data: &Path) -> Result<Self> {
         let log = disk_bytes(&data.join("store/log"))?;
         Ok(Self { keys: disk_bytes(data)?.saturating_sub(log), log })
