@@ -91,6 +91,7 @@ impl Siblings {
         }
         let values = self.values(Port::Redis, WallMs(0));
         let newest = values.iter().map(|value| value.newest.age()).max();
+        let leftovers = self.note_leftovers(&values, &mut note);
         for value in &values {
             let is_newest = Some(value.newest.age()) == newest;
             // Without the newest plain number, an older one would become the base of the counter.
@@ -102,10 +103,11 @@ impl Siblings {
             let at = waits_for.map(|value| self.due(value)).max().unwrap_or(NEVER);
             match &value.combined {
                 Some(ShownValue::Collection(it)) => note(at, Garbage::Lives(it.kind, NEVER)),
-                _ => value.members.iter().for_each(|it| note(at, Garbage::Sibling(it.dot))),
+                // Without the counter, a string that it continued would be shown.
+                Some(_) => value.members.iter().for_each(|it| note(at.max(leftovers), Garbage::Sibling(it.dot))),
+                None => value.members.iter().for_each(|it| note(at, Garbage::Sibling(it.dot))),
             }
         }
-        self.note_leftovers(&values, &mut note);
         for kind in CollectionType::ALL {
             self.note_hidden_lives(kind, &values, &mut note);
         }
@@ -141,7 +143,8 @@ impl Siblings {
     }
 
     /// Notes the tombstones, and the siblings of a counter's earlier lives. These go together, or some could join the last.
-    fn note_leftovers(&self, values: &[KeyValue<'_>], note: &mut impl FnMut(WallMs, Garbage)) {
+    /// Returns when they do.
+    fn note_leftovers(&self, values: &[KeyValue<'_>], note: &mut impl FnMut(WallMs, Garbage)) -> WallMs {
         let leftovers =
             self.iter().filter(|it| it.value.collection_type().is_none() && !values.iter().any(|v| v.has(it)));
         let hidden = leftovers.clone().filter(|it| it.value != Value::Tombstone);
@@ -149,15 +152,15 @@ impl Siblings {
             None if !self.is_string_of_its_own(it) => after(it.meta().written.max(it.hlc.wall()), MIN_GRACE_MS),
             _ => own_due(it),
         };
-        if let Some(at) = hidden.clone().map(due).max() {
-            hidden.for_each(|it| note(at, Garbage::Sibling(it.dot)));
-        }
+        let at = hidden.clone().map(due).max().unwrap_or_default();
+        hidden.for_each(|it| note(at, Garbage::Sibling(it.dot)));
         for tombstone in leftovers.filter(|it| it.value == Value::Tombstone && self.tally.is_empty()) {
             let meta = tombstone.meta();
             let kept =
                 meta.resets.iter().map(|it| if it.has_part_in(self) { NEVER } else { after(it.at, RESET_TTL_MS) });
             note(kept.max().unwrap_or(meta.written), Garbage::Sibling(tombstone.dot));
         }
+        at
     }
 
     /// Notes the heads and elements of a type that are not part of its value.

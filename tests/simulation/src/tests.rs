@@ -70,7 +70,10 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 /// - 166013: a renewal moved the beginning of a number that had kept an earlier end.
 #[test]
 fn seeds_of_data_types_that_failed_once_pass() {
-    for seed in [555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013] {
+    for seed in [
+        555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013, 189_039, 300_502,
+        470_850,
+    ] {
         assert_eq!(Suite::Types.play(seed, None, false).1.violations, [], "seed {seed}");
     }
 }

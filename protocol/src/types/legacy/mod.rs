@@ -128,7 +128,11 @@ pub(super) fn restart(next: NextOp, key: Key, siblings: &Siblings, restart: Rest
 /// Returns the entry that replaces this origin's old part.
 pub(super) fn add(next: NextOp, key: Key, siblings: &Siblings, add: Add) -> Result<PreparedEntry, ChangeError> {
     if !add.replaces_others {
-        return add_to_part(next, key, siblings, add);
+        let is_counter = |value: KeyValue<'_>| matches!(value.combined, Some(ShownValue::Counter(_)));
+        return match siblings.live_values(next.now).all(is_counter) {
+            true => Ok(add_to_part(next, key, siblings, add)),
+            false => Err(ChangeError::NotACounter(NotACounter(key))),
+        };
     }
     let life = |kept| add.ttl.map_or(Life::Until(kept), Life::For);
     match newest_value(siblings.values(Port::Redis, next.now), next.now) {
@@ -136,24 +140,19 @@ pub(super) fn add(next: NextOp, key: Key, siblings: &Siblings, add: Add) -> Resu
             let on_string = Restart { base: newest.value.whole_number(), amount: add.amount };
             Ok(restart(next, key, siblings, on_string, life(newest.expiry)))
         }
-        Some(_) => {
-            let mut prepared = add_to_part(next, key, &Siblings::new(siblings.parts().cloned().collect()), add)?;
-            let others = siblings.iter().filter(|it| old_part(&it.value).is_none());
-            prepared.entry.replaces.extend(others.map(|other| other.dot));
-            Ok(prepared)
-        }
+        Some(_) => Ok(add_to_part(next, key, siblings, add)),
         None => Ok(overwrite(next, key, siblings, Value::OldPart(add.amount), life(Expiry::UNSET))),
     }
 }
 
-fn add_to_part(next: NextOp, key: Key, siblings: &Siblings, add: Add) -> Result<PreparedEntry, ChangeError> {
-    let (Add { amount, ttl, .. }, live) = (add, unexpired(siblings, next.now));
+/// Replaces all siblings that are no parts.
+fn add_to_part(next: NextOp, key: Key, siblings: &Siblings, Add { amount, ttl, .. }: Add) -> PreparedEntry {
+    let live = unexpired(siblings, next.now).filter(|(sibling, _)| old_part(&sibling.value).is_some());
     let all_expired = live.clone().next().is_none();
     let (mut part, mut replaces, mut touches) = (amount, Vec::new(), Vec::new());
     for (sibling, expiry) in with_expiries(siblings) {
         let is_own = next.is_own(sibling.dot);
         match (old_part(&sibling.value), expiry.is_live(next.now)) {
-            (None, true) => return Err(ChangeError::NotACounter(NotACounter(key))),
             (Some(before), true) if is_own => {
                 part = part.wrapping_add(before);
                 replaces.push(sibling.dot);
@@ -161,12 +160,12 @@ fn add_to_part(next: NextOp, key: Key, siblings: &Siblings, add: Add) -> Result<
             (Some(_), true) => touches.extend(ttl.map(|_| sibling.dot)),
             // An expired part without an expiry of its own must go, or it would inherit that of the new part.
             (Some(_), false) if !is_own && !all_expired && sibling.expiry.is_set() => {}
-            (_, false) => replaces.push(sibling.dot),
+            (None, _) | (_, false) => replaces.push(sibling.dot),
         }
     }
     let newest = live.clone().map(|(_, expiry)| expiry).max().unwrap_or(Expiry::UNSET);
     let expiry = ttl.map_or(newest, |ttl| next.expiry(ttl, newest));
     let sum = live.map(|(sibling, _)| self::amount(&sibling.value)).fold(amount, i128::wrapping_add);
     let entry = Entry { expiry, touches, ..Entry::new(key, Some(Value::OldPart(part)), replaces) };
-    Ok(PreparedEntry { sum: Some(sum), ..entry.into() })
+    PreparedEntry { sum: Some(sum), ..entry.into() }
 }

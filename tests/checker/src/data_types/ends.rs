@@ -36,7 +36,11 @@ impl FactBounds<'_> {
         let Some(reach) = carriers.map(KeyEvent::reach_of_end).max() else {
             return breach("one-end", "no write that counts has this end".to_owned());
         };
-        if let Some(later) = self.among(shown).find(|fact| fact.times.earliest >= reach) {
+        // A renewal with a wrong clock can end a write before its time. No other end takes anything from that write.
+        let has_ended = |fact: &KeyEvent| {
+            self.iter().any(|it| it.is_renewal() && it.has_seen(fact) && it.end <= reading.end.min(fact.times.earliest))
+        };
+        if let Some(later) = self.among(shown).find(|fact| fact.times.earliest >= reach && !has_ended(fact)) {
             return breach("end-within-its-time", format!("op {} was written after this end", later.op.number));
         }
         let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);

@@ -82,19 +82,19 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
         "add-to-a-plain-number",
         &[at(
             LEGACY,
-            "«return Err(ChangeError::NotACounter(NotACounter(key)))»",
-            "match sibling.value.whole_number() {
-                Some(number) => { part += i128::from(number); replaces.push(sibling.dot); }
-                None => return Err(ChangeError::NotACounter(NotACounter(key))),
+            "false => «Err(ChangeError::NotACounter(NotACounter(key)))»",
+            "match siblings.iter().find_map(|it| it.value.whole_number()) {
+                Some(number) => Ok(add_to_part(next, key, siblings, Add { amount: add.amount + i128::from(number), ..add })),
+                None => Err(ChangeError::NotACounter(NotACounter(key))),
             }",
         )],
     ),
     one("add-forgets-the-expiry", &[at(LEGACY, "ttl.map_or(«newest»,", "Expiry::UNSET")]),
     one("add-revives-a-part-that-inherits", &[at(LEGACY, "!all_expired && «sibling.expiry.is_set()»", "true")]),
     one("part-inherits-no-expiry", &[at(LEGACY, "=> (sibling, «inherited»)", "Expiry::UNSET")]),
-    one("expired-parts-are-summed", &[at(LEGACY, "(add, unexpired(siblings, «next.now»))", "WallMs(0)")]),
+    one("expired-parts-are-summed", &[at(LEGACY, "let live = unexpired(siblings, «next.now»)", "WallMs(0)")]),
     one("expired-parts-are-shown", &[at(LEGACY, "let live = unexpired(siblings, «now»)", "WallMs(0)")]),
-    one("add-of-a-transaction-leaves-other-values", &[at(LEGACY, "|it| «old_part(&it.value).is_none()»", "false")]),
+    one("add-of-a-transaction-leaves-other-values", &[at(LEGACY, "«(None, _) |» (_, false) =>", "(None, true) => {}")]),
     one(
         "merge-counts-parts-as-values",
         &[at(
