@@ -4,7 +4,7 @@
 //! Every write also replaces the *head* in the key's record, which has the key's [life](super::lifetime). Elements of an
 //! earlier life are hidden. So are those that a *clearing* covers: a removal that is too large for one op.
 //!
-//! This file reads collections. [`draft`] changes them in a transaction, and [`write`] turns the changes into an entry.
+//! This file reads collections. [`draft`] changes them in a transaction, and [`mod@write`] turns the changes into an entry.
 
 pub(super) mod draft;
 pub(super) mod write;

@@ -94,7 +94,14 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     one("part-inherits-no-expiry", &[at(LEGACY, "=> (sibling, «inherited»)", "Expiry::UNSET")]),
     one("expired-parts-are-summed", &[at(LEGACY, "let live = unexpired(siblings, «next.now»)", "WallMs(0)")]),
     one("expired-parts-are-shown", &[at(LEGACY, "let live = unexpired(siblings, «now»)", "WallMs(0)")]),
-    one("add-of-a-transaction-leaves-other-values", &[at(LEGACY, "«(None, _) |» (_, false) =>", "(None, true) => {}")]),
+    one(
+        "add-of-a-transaction-leaves-other-values",
+        &[at(
+            LEGACY,
+            "(None, _) | (_, false) => «replaces.push(sibling.dot)»",
+            "if old_part(&sibling.value).is_some() || !expiry.is_live(next.now) { replaces.push(sibling.dot) }",
+        )],
+    ),
     one(
         "merge-counts-parts-as-values",
         &[at(
