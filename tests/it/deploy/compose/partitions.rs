@@ -24,7 +24,7 @@ fn readme_partition_works_as_typed() {
 async fn partitioned_node_serves_and_catches_up() {
     let cluster = Cluster::up();
     let run = unique("cut");
-    let (mut answers, mut heals, mut moved) = (Vec::new(), Vec::new(), 0);
+    let (mut answers, mut heals) = (Vec::new(), Vec::new());
     for round in 0..10 {
         let key = |name: &str| format!("{run}-{round}-{name}");
         let before = address("node0");
@@ -43,7 +43,7 @@ async fn partitioned_node_serves_and_catches_up() {
         let squatter = (round % 2 == 1).then(Squatter::settle);
         let healed = Instant::now();
         cluster.connect(0);
-        moved += usize::from(address("node0") != before);
+        assert!(squatter.is_none() || address("node0") != before, "node0 came back with its old address");
         for node in ALL {
             for writer in NODES {
                 cluster.until_reads(node, &key(writer), "value").await;
@@ -52,10 +52,9 @@ async fn partitioned_node_serves_and_catches_up() {
         heals.push(healed.elapsed());
         drop(squatter);
     }
-    assert!(moved > 0, "node0 never came back with another address");
     let slowest = answers.iter().max().unwrap();
     println!(
-        "requests while cut: slowest {slowest:?}; heal to everything everywhere: median {:?}, all {heals:?}; {moved} of 10 with another address",
+        "requests while cut: slowest {slowest:?}; heal to everything everywhere: median {:?}, all {heals:?}",
         median(heals.clone())
     );
 }
@@ -67,14 +66,17 @@ impl Squatter {
     fn settle() -> Self {
         let image = docker(&["inspect", "-f", "{{.Image}}", "node0"]);
         let name = "causeway-test-squatter".to_owned();
-        docker(&["run", "-d", "--rm", "--name", &name, "--network", "replication", &image, "0", "8000", "8000"]);
+        // A node without a secret starts only on loopback.
+        let loopback = ["-e", "CAUSEWAY_LISTEN=127.0.0.1:8000", "-e", "CAUSEWAY_PEER_LISTEN=127.0.0.1:7000"];
+        let run = ["run", "-d", "--name", &name, "--network", "replication"];
+        docker(&[&run[..], &loopback, &[&image, "0", "8000", "7000"]].concat());
         Self(name)
     }
 }
 
 impl Drop for Squatter {
     fn drop(&mut self) {
-        docker(&["rm", "-f", &self.0]);
+        docker(&["rm", "-f", "-v", &self.0]);
     }
 }
 
