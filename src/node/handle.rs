@@ -9,6 +9,7 @@ use std::time::Instant;
 use tokio::sync::{oneshot, watch};
 
 use super::admission::{Admission, Overloaded, Permit};
+use super::catch_up::CatchUp;
 use super::command::{AdmittedRequest, Command, WriteReply};
 use super::disk_reserve::{DiskReserve, DiskReserveReached};
 use super::draining::{Draining, WriteGate};
@@ -45,6 +46,7 @@ pub(super) struct HandleShared {
     pub(super) members: ConfiguredMembers,
     pub(super) commands: Arc<Inbox>,
     pub(super) view: watch::Receiver<Arc<View>>,
+    pub(super) catch_up: watch::Receiver<CatchUp>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
@@ -113,6 +115,7 @@ impl NodeHandle {
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
+        self.wait_for_versions(&write.entries).await;
         self.check_peers_can_read(&write.entries)?;
         let outcome = self.submit(size_of_changes(&write.entries), |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::handle::{ConfiguredMembers, NodeHandle};
 use super::state_transfer::{TransferProgress, TransferTotals};
+use super::versions;
 use crate::causality::{Dot, WallMs};
 use crate::format;
 use crate::format::report::{
@@ -157,7 +158,8 @@ impl Inspector {
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
         let failure = link.away_since.and_then(|_| self.node.failure(LinkId(index)));
-        let why = failure.or_else(|| not_understood(view, link, &lacks));
+        let unreadable = || versions::unreadable_for(link, self.node.shared.storage.versions().held);
+        let why = failure.or_else(|| not_understood(view, link, &lacks)).or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
             address: self.node.members().addresses.get(index).cloned().unwrap_or_default(),

@@ -12,6 +12,7 @@
 
 mod accept_times;
 mod admission;
+mod catch_up;
 mod command;
 mod committer;
 mod disk_reserve;
@@ -25,6 +26,7 @@ mod observer;
 mod owner;
 mod peer_reports;
 mod replies;
+mod service;
 mod start;
 mod state_transfer;
 #[cfg(test)]
@@ -36,6 +38,7 @@ mod waiting;
 mod writers;
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
+pub use catch_up::CatchUp;
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
@@ -44,6 +47,7 @@ pub use inspector::{Inspector, NodeStatus};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
+pub use service::ServiceState;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
 pub use transaction::KeyReader;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::history::History;
@@ -34,6 +35,7 @@ pub(super) struct Owner {
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
     pub(super) peer_versions: PeerVersions,
+    pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
@@ -136,7 +138,7 @@ impl Owner {
     }
 
     fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
-        self.replica.set_writable(self.peer_versions.writable(now.mono, || self.storage.versions().held));
+        self.replica.set_writable(self.peer_versions.writable(|| self.storage.versions().held));
         let request = self.name_request();
         self.waiting.writes.insert(request, waiting);
         self.feed_at(now, Input::Write { request, write });
@@ -231,6 +233,7 @@ impl Owner {
         self.replica.set_time(self.now());
         self.publish();
         let view = self.view.borrow().clone();
+        self.peer_versions.warn_of_older(&view, self.storage.versions().held);
         // An unfinished state transfer keeps ops in the log.
         self.transfer_receiver.end_if_over(&view);
         // A store that failed accepts no more changes.
@@ -269,6 +272,7 @@ impl Owner {
     fn feed_at(&mut self, now: Now, input: Input) {
         // Writes and ticks change the view only if they change the list of duplicate node ids.
         let publish = !matches!(input, Input::Write { .. } | Input::Tick);
+        self.catch_up.note_input(now.mono, &input);
         let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
         if publish {
@@ -285,6 +289,11 @@ impl Owner {
         let view = Arc::new(self.replica.view());
         let before = self.view.send_replace(view.clone());
         self.peer_versions.note(&before, &view);
+        let now = self.now().mono;
+        if let Some(installation) = &self.waiting.installation {
+            self.catch_up.pushed(now, installation.progress.peer);
+        }
+        self.catch_up.note_view(now, &view);
         self.storage.set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));
         if before.buffer_full != view.buffer_full {
             self.observer.delivery_buffer(&view);

@@ -8,6 +8,7 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
+use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::DiskReserve;
@@ -100,16 +101,19 @@ pub fn start(
         transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
         peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
+        catch_up: CatchUpTracker::new(members.own, orders.len()),
         orders: order_senders,
         view: view_sender,
         waiting: InProgress::default(),
     };
+    let catch_up = owner.catch_up.subscribe();
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let handle = NodeHandle {
         shared: Arc::new(HandleShared {
             members,
             commands,
             view,
+            catch_up,
             disk_reserve: disk_reserve(min_free_bytes, storage.clone()),
             storage,
             writes: Admission::new(admission),

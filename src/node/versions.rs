@@ -1,39 +1,56 @@
 //! Decides whether clients may write what needs a newer protocol. An older peer could not read such an op, and
 //! so could not get any later op of this node either.
+//!
+//! Only a peer that is *known* to be older causes a refusal: a node needs no other node to accept a write. If a peer that
+//! was never heard turns out to be older, it gets nothing from this node until it is upgraded. It then gets everything,
+//! like a peer that was away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use super::NodeHandle;
 use crate::causality::NodeId;
-use crate::replica::{LinkView, MonoMs, View};
+use crate::replica::{LinkView, View};
 use crate::storage::StoredVersions;
 use crate::types::{Change, Key, MinProtocol};
 
-/// How long a node with a new directory waits to hear a peer, before it takes its cluster for a new one.
-const NEW_CLUSTER_WAIT: Duration = Duration::from_secs(10);
+/// The newest protocol of release 0.1.0, which did not store the versions of its peers.
+const FIRST_RELEASE_PROTOCOL: u32 = 2;
 
-/// A configured peer is not known to speak the version that a write needs. Nothing was written.
+/// For the address of a peer, the newest version of the protocol that it last spoke.
+type KnownVersions = BTreeMap<String, u32>;
+
+/// A configured peer last spoke an older version than a write needs. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} need the new release on every node, but {} at {address} {}",
+    "{} need the new release on every node, but {} at {address} was last seen with an older one: upgrade it, or remove it",
     if *needed > MinProtocol::V3 { "sets" } else { "binary values, expiry and counters" },
     node.map_or("the node".to_owned(), |node| format!("node {node}")),
-    if *was_heard { "runs an older one: upgrade it" } else { "has not answered yet: start it, or remove it" },
 )]
 pub struct OlderPeer {
     pub node: Option<NodeId>,
     pub address: String,
-    was_heard: bool,
     needed: MinProtocol,
 }
 
 impl NodeHandle {
-    /// Checks that all peers can read the op. Once this node holds an op of a version, refusing others would help no peer.
+    /// Right after the start, lets a write that needs a newer protocol wait until each peer of unknown version has
+    /// answered or failed. So a new node in an older cluster learns that in time.
+    pub(super) async fn wait_for_versions(&self, changes: &[(Key, Change)]) {
+        let Some(left) = self.start_wait_left().filter(|_| needed_by(changes) > MinProtocol::V1) else { return };
+        let addresses = &self.members().addresses;
+        let stored = known_at_start(self.shared.storage.versions(), addresses);
+        let is_settled = |(address, link): (&String, &LinkView)| {
+            stored.contains_key(address) || link.protocol.is_some() || link.away_since.is_some()
+        };
+        self.until(left, |view| addresses.iter().zip(&view.links).all(is_settled)).await;
+    }
+
+    /// Checks that no peer is known to be too old for the op. Once this node holds an op of a version, refusing others
+    /// would help no peer.
     pub(super) fn check_peers_can_read(&self, changes: &[(Key, Change)]) -> Result<(), OlderPeer> {
-        let needed = changes.iter().map(|(_, change)| change.min_protocol()).max().unwrap_or_default();
+        let needed = needed_by(changes);
         if needed as u32 <= self.shared.held_protocol.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -42,58 +59,72 @@ impl NodeHandle {
         if needed <= stored.held {
             return Ok(());
         }
-        check(needed, &stored, &self.members().addresses, &self.view().links, self.shared.epoch.elapsed())
+        check(needed, stored, &self.members().addresses, &self.view().links)
     }
+}
+
+fn needed_by(changes: &[(Key, Change)]) -> MinProtocol {
+    changes.iter().map(|(_, change)| change.min_protocol()).max().unwrap_or_default()
 }
 
 fn check(
     needed: MinProtocol,
-    stored: &StoredVersions,
+    stored: StoredVersions,
     addresses: &[String],
     links: &[LinkView],
-    uptime: Duration,
 ) -> Result<(), OlderPeer> {
-    let known = last_spoken(&stored.peers, addresses, links);
-    let unheard_are_current = are_unheard_current(stored.began_empty, &known, uptime);
-    let is_current = |newest: &u32| *newest >= needed as u32;
-    for (address, link) in addresses.iter().zip(links) {
-        let version = known.get(address);
-        if !version.map_or(unheard_are_current, is_current) {
-            return Err(OlderPeer { node: link.node, address: address.clone(), was_heard: version.is_some(), needed });
-        }
+    let known = last_spoken(&known_at_start(stored, addresses), addresses, links);
+    let is_older = |address: &String| known.get(address).is_some_and(|newest| *newest < needed as u32);
+    match addresses.iter().zip(links).find(|(address, _)| is_older(address)) {
+        Some((address, link)) => Err(OlderPeer { node: link.node, address: address.clone(), needed }),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-fn are_unheard_current(began_empty: bool, known: &BTreeMap<String, u32>, uptime: Duration) -> bool {
-    began_empty && (!known.is_empty() || uptime >= NEW_CLUSTER_WAIT)
+/// Returns what the directory tells about the peers. A directory of release 0.1.0 was last used among peers of that release.
+fn known_at_start(stored: StoredVersions, addresses: &[String]) -> KnownVersions {
+    if stored.began_empty || !stored.peers.is_empty() || stored.held > MinProtocol::V1 {
+        return stored.peers;
+    }
+    addresses.iter().map(|address| (address.clone(), FIRST_RELEASE_PROTOCOL)).collect()
 }
 
 /// Returns the version that each configured peer last spoke, since the start or else before it.
-fn last_spoken(stored: &BTreeMap<String, u32>, addresses: &[String], links: &[LinkView]) -> BTreeMap<String, u32> {
-    let version = |address, link: &LinkView| link.protocol.map(|spoken| spoken.newest).or(stored.get(address).copied());
+fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView]) -> KnownVersions {
+    let version = |address, link: &LinkView| link.protocol.map(|spoken| spoken.newest).or(before.get(address).copied());
     addresses.iter().zip(links).filter_map(|(address, link)| Some((address.clone(), version(address, link)?))).collect()
 }
 
-/// Notices when the versions of the peers must be stored again.
+/// Says why a peer gets no ops, if it can't read some that this node holds. `held` is that of [`StoredVersions`].
+pub(super) fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
+    let node = link.node.filter(|_| link.protocol.is_some_and(|spoken| spoken.newest < held as u32))?;
+    Some(format!(
+        "node {node} runs an older release, which can't read this node's writes: upgrade it. It gets them all then, and \
+         nothing is lost"
+    ))
+}
+
+/// Notices when the versions of the peers must be stored again, or logged.
 pub(super) struct PeerVersions {
     addresses: Arc<[String]>,
-    known: BTreeMap<String, u32>,
+    known: KnownVersions,
     is_stored: bool,
-    began_empty: bool,
+    /// The warnings that were logged and still apply.
+    logged: BTreeSet<String>,
 }
 
 impl PeerVersions {
     pub(super) fn new(addresses: Arc<[String]>, stored: StoredVersions) -> Self {
-        Self { addresses, known: stored.peers, is_stored: true, began_empty: stored.began_empty }
+        let is_stored = !stored.peers.is_empty();
+        let known = known_at_start(stored, &addresses);
+        Self { addresses, is_stored: is_stored || known.is_empty(), known, logged: BTreeSet::new() }
     }
 
     /// Returns the protocol in whose forms counters and hashes are written, by the same rule as
     /// [`check_peers_can_read`](NodeHandle::check_peers_can_read). `held` is that of [`StoredVersions`].
-    pub(super) fn writable(&self, uptime: MonoMs, held: impl FnOnce() -> MinProtocol) -> MinProtocol {
-        let unheard_are_current = are_unheard_current(self.began_empty, &self.known, Duration::from_millis(uptime.0));
-        let is_current = |at| self.known.get(at).map_or(unheard_are_current, |it| *it >= MinProtocol::V4 as u32);
-        if self.addresses.iter().all(is_current) { MinProtocol::V4 } else { held().max(MinProtocol::V3) }
+    pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> MinProtocol {
+        let is_older = |address| self.known.get(address).is_some_and(|newest| *newest < MinProtocol::V4 as u32);
+        if self.addresses.iter().any(is_older) { held().max(MinProtocol::V3) } else { MinProtocol::V4 }
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {
@@ -104,8 +135,15 @@ impl PeerVersions {
         }
     }
 
+    /// Logs once for each peer that it can't read what this node holds.
+    pub(super) fn warn_of_older(&mut self, view: &View, held: MinProtocol) {
+        let warnings: BTreeSet<String> = view.links.iter().filter_map(|link| unreadable_for(link, held)).collect();
+        warnings.difference(&self.logged).for_each(|warning| tracing::warn!("{warning}"));
+        self.logged = warnings;
+    }
+
     /// Returns the versions if they changed since the last call.
-    pub(super) fn take_changed(&mut self) -> Option<BTreeMap<String, u32>> {
+    pub(super) fn take_changed(&mut self) -> Option<KnownVersions> {
         (!std::mem::replace(&mut self.is_stored, true)).then(|| self.known.clone())
     }
 }
@@ -116,31 +154,33 @@ mod tests {
     use crate::replica::Protocol;
 
     /// Returns the address of the peer, `a` or `b`, that a refusal names.
-    fn older(began_empty: bool, stored: &[(&str, u32)], heard: [Option<u32>; 2], uptime_s: u64) -> Option<String> {
+    fn older(began_empty: bool, stored: &[(&str, u32)], heard: [Option<u32>; 2]) -> Option<String> {
         let peers = stored.iter().map(|(address, version)| (address.to_string(), *version)).collect();
         let stored = StoredVersions { held: MinProtocol::V1, began_empty, peers };
         let links = heard.map(|newest| LinkView {
             protocol: newest.map(|newest| Protocol { oldest: 1, newest }),
             ..LinkView::default()
         });
-        check(MinProtocol::V3, &stored, &["a".into(), "b".into()], &links, Duration::from_secs(uptime_s))
-            .err()
-            .map(|peer| peer.address)
+        check(MinProtocol::V3, stored, &["a".into(), "b".into()], &links).err().map(|peer| peer.address)
     }
 
     #[test]
     fn the_last_version_of_each_peer_counts() {
-        assert_eq!(older(false, &[("a", 3), ("b", 3)], [None, None], 0), None);
-        assert_eq!(older(false, &[("a", 2), ("b", 3)], [Some(3), None], 0), None);
-        assert_eq!(older(false, &[("a", 3), ("b", 3)], [None, Some(2)], 0).as_deref(), Some("b"));
-        assert_eq!(older(true, &[("b", 2)], [Some(3), None], 60).as_deref(), Some("b"));
+        assert_eq!(older(false, &[("a", 3), ("b", 3)], [None, None]), None);
+        assert_eq!(older(false, &[("a", 2), ("b", 3)], [Some(3), None]), None);
+        assert_eq!(older(false, &[("a", 3), ("b", 3)], [None, Some(2)]).as_deref(), Some("b"));
+        assert_eq!(older(true, &[("b", 2)], [Some(3), None]).as_deref(), Some("b"));
     }
 
     #[test]
-    fn unheard_peer_is_current_only_for_a_new_directory() {
-        assert_eq!(older(false, &[], [Some(3), None], 60).as_deref(), Some("b"));
-        assert_eq!(older(true, &[], [Some(3), None], 0), None);
-        assert_eq!(older(true, &[], [None, None], 9).as_deref(), Some("a"));
-        assert_eq!(older(true, &[], [None, None], 10), None);
+    fn unheard_peer_causes_no_refusal() {
+        assert_eq!(older(true, &[], [None, None]), None);
+        assert_eq!(older(false, &[("a", 3)], [None, None]), None, "b was added after the upgrade from 0.1.0");
+    }
+
+    #[test]
+    fn peers_of_a_directory_of_the_first_release_are_older_until_heard() {
+        assert_eq!(older(false, &[], [Some(3), None]).as_deref(), Some("b"));
+        assert_eq!(older(false, &[], [Some(3), Some(3)]), None);
     }
 }

@@ -85,7 +85,7 @@ impl std::ops::Deref for dyn Storage {
 pub struct StoredVersions {
     /// The newest version that an op or sibling in the store has ever needed.
     pub held: MinProtocol,
-    /// Whether the store began empty, and not as a restored backup or under release 0.1.0.
+    /// False for a store that release 0.1.0 made, or that 0.2.0 restored from a backup.
     pub began_empty: bool,
     /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
     pub peers: BTreeMap<String, u32>,

@@ -136,10 +136,6 @@ impl LockedDirectory {
         self.update(|identity| identity.peer_versions = peers)
     }
 
-    pub(super) fn note_restored(&self) -> io::Result<()> {
-        self.update(|identity| identity.began_empty = false)
-    }
-
     fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
         let mut identity = self.identity();
         let mut changed = identity.clone();

@@ -31,7 +31,6 @@ impl DirectoryBuilder {
         let lock = directory::reserve(path)?;
         remove_unfinished(path).map_err(|error| directory::io_error(path, error))?;
         let (store, _) = DiskStorage::open(&path.join(RESTORING), identity)?;
-        store.generations.directory.note_restored().map_err(|error| directory::io_error(path, error))?;
         let builder =
             store.begin_state_transfer(state, MergeBase::State).map_err(|error| directory::unusable(path, error))?;
         let (path, identity) = (path.to_owned(), identity.clone());
