@@ -7,6 +7,7 @@ mod expiry;
 mod hashes;
 mod keys;
 mod random;
+mod replication;
 mod scans;
 mod server;
 mod session;

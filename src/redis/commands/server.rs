@@ -4,7 +4,7 @@
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
-use super::{Access, COMMANDS, CommandSpec, Group, find};
+use super::{Access, COMMANDS, CommandSpec, Group, find, replication};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::redis::glob::Glob;
@@ -39,6 +39,8 @@ type InfoField<'a> = (&'a str, &'a dyn Display);
 
 pub(super) fn info(call: &mut Call) -> Result<Reply> {
     let (server, uptime) = (call.server, call.server.started.elapsed().as_secs());
+    let replication = replication::info_fields(&server.node);
+    let replication: Vec<InfoField> = replication.iter().map(|(name, value)| (*name, value as _)).collect();
     let sections: [(&str, &[InfoField]); 6] = [
         (
             "Server",
@@ -55,7 +57,7 @@ pub(super) fn info(call: &mut Call) -> Result<Reply> {
         ("Memory", &[("maxmemory", &0), ("maxmemory_policy", &"noeviction")]),
         ("Persistence", &[("loading", &0), ("aof_enabled", &1)]),
         ("Stats", &[("total_connections_received", &server.connections.load(Ordering::Relaxed))]),
-        ("Replication", &[("role", &"master"), ("connected_slaves", &0)]),
+        ("Replication", &replication),
         ("Cluster", &[("cluster_enabled", &0)]),
     ];
     let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));

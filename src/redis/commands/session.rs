@@ -1,5 +1,6 @@
 //! Commands that set up a connection.
 
+use super::replication::role_in_hello;
 use super::server::{REDIS_VERSION, subcommand_error};
 use crate::redis::call::{Call, ClientSession};
 use crate::redis::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
@@ -37,7 +38,7 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
         ("proto", Reply::Integer(resp as i64)),
         ("id", call.session.id.cast_signed().into()),
         ("mode", "standalone".into()),
-        ("role", "master".into()),
+        ("role", role_in_hello(&call.server.node).into()),
         ("modules", Reply::Array(Vec::new())),
     ]))
 }

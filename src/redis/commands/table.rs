@@ -6,7 +6,8 @@ use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Se
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::{
-    CommandSpec, command, counters, elements, expiry, hashes, keys, scans, server, session, sets, strings, transactions,
+    CommandSpec, command, counters, elements, expiry, hashes, keys, replication, scans, server, session, sets, strings,
+    transactions,
 };
 use crate::types::CollectionType::{Hash, Set};
 
@@ -154,5 +155,6 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Server, "command", -1, Keyless, server::command, "[COUNT|LIST|INFO [name ...]|DOCS [name ...]]",
         "Describes the commands"),
     command(Server, "readonly", 1, Keyless, server::readonly, "", "Tells tools that this is no Redis Cluster"),
+    command(Server, "role", 1, Keyless, replication::role, "", "Returns master if the node is serving, else slave"),
     command(Server, "time", 1, Keyless, server::time, "", "Returns cluster time"),
 ];

@@ -1,0 +1,72 @@
+//! The node's role, for `ROLE`, `HELLO` and the section `Replication` of `INFO`.
+//!
+//! A node that is [serving](ServiceState::Serving) is a master. Any other calls itself a replica whose master is unknown,
+//! because load balancers look for `role:master`. Libraries that were given the node's address ignore the role, so their
+//! reads go on. `loading:1` would lock them out: ioredis sends no command until it ends.
+//!
+//! Peers are not listed as replicas. Lettuce would connect to them, and a node does not know their Redis ports.
+
+use crate::node::{NodeHandle, ServiceState};
+use crate::redis::call::Call;
+use crate::redis::error::Result;
+use crate::redis::reply::Reply;
+
+/// The host and the port of an unknown master.
+const NO_HOST: &str = "?";
+const NO_PORT: i64 = 0;
+
+/// Returns the position of the last op in the node's log. Offsets of different nodes can't be compared.
+fn offset(node: &NodeHandle) -> i64 {
+    node.view().position.cast_signed()
+}
+
+pub(super) fn role(call: &mut Call) -> Result<Reply> {
+    let offset = Reply::from(offset(&call.server.node));
+    let link = match call.server.node.service_state() {
+        ServiceState::Serving => return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())])),
+        ServiceState::CatchingUp => "sync",
+        ServiceState::Draining | ServiceState::ReadOnly => "none",
+    };
+    Ok(Reply::Array(vec!["slave".into(), NO_HOST.into(), NO_PORT.into(), link.into(), offset]))
+}
+
+pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
+    if node.service_state() == ServiceState::Serving { "master" } else { "replica" }
+}
+
+/// Returns the fields of Redis 7.0, and the node's own name for its state.
+pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
+    let (state, offset) = (node.service_state(), offset(node).to_string());
+    let (is_master, is_catching_up) = (state == ServiceState::Serving, state == ServiceState::CatchingUp);
+    let flag = |is_set| if is_set { "1" } else { "0" };
+    let (port, id, no_id) = (NO_PORT.to_string(), format!("{:040x}", node.log_id().0), "0".repeat(40));
+    let mut fields = vec![("role", if is_master { "master" } else { "slave" })];
+    if !is_master {
+        fields.extend([
+            ("master_host", NO_HOST),
+            ("master_port", &port),
+            ("master_link_status", "down"),
+            ("master_last_io_seconds_ago", "-1"),
+            ("master_sync_in_progress", flag(is_catching_up)),
+            ("slave_read_repl_offset", &offset),
+            ("slave_repl_offset", &offset),
+            ("slave_priority", "0"),
+            ("slave_read_only", flag(!is_catching_up)),
+            ("replica_announced", "0"),
+        ]);
+    }
+    fields.extend([
+        ("connected_slaves", "0"),
+        ("master_failover_state", "no-failover"),
+        ("master_replid", &id),
+        ("master_replid2", &no_id),
+        ("master_repl_offset", &offset),
+        ("second_repl_offset", "-1"),
+        ("repl_backlog_active", "0"),
+        ("repl_backlog_size", "0"),
+        ("repl_backlog_first_byte_offset", "0"),
+        ("repl_backlog_histlen", "0"),
+        ("causeway_state", state.name()),
+    ]);
+    fields.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
+}
