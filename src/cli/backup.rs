@@ -3,12 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
-use causeway_client::RawRequest;
+use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::client::NodeClient;
+use super::client::{NodeClient, check_status, of_type};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted};
@@ -25,6 +25,9 @@ pub struct BackupArgs {
     /// Replaces FILE and FILE.unfinished if they exist
     #[arg(long)]
     force: bool,
+    /// Takes the backup even if the node is behind its peers, or is empty and reaches none of them
+    #[arg(long, conflicts_with = "check")]
+    allow_behind: bool,
     /// Prints JSON
     #[arg(long)]
     json: bool,
@@ -52,14 +55,14 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
-    let BackupArgs { file, check, force, json, nodes } = backup;
+    let BackupArgs { file, check, force, allow_behind, json, nodes } = backup;
     if *check {
         let summary = backup::check(file)?;
         return print(file, &summary, *json, "");
     }
     let client = NodeClient::new(nodes, own)?;
     if let Some(mut stream) = BackupStream::open(file)? {
-        receive(&client, |chunk| stream.write(chunk)).await?;
+        receive(&client, *allow_behind, |chunk| stream.write(chunk)).await?;
         let summary = stream.finish()?;
         output::note(summary_line(file, &summary, ""));
         return Ok(());
@@ -78,7 +81,7 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
         other => other.into(),
     })?;
     tokio::select! {
-        received = receive(&client, |chunk| written.write(chunk)) => received?,
+        received = receive(&client, *allow_behind, |chunk| written.write(chunk)) => received?,
         _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
             return Err(CommandError::Failed("stopped before the backup was whole".to_owned()));
         }
@@ -89,15 +92,30 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
 /// Requests a backup from a node, and passes its bytes to `take` as they arrive.
 async fn receive(
     client: &NodeClient,
+    allow_behind: bool,
     mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
 ) -> Result<(), CommandError> {
-    let mut answer = client.stream(&RawRequest::get("/backup"), CONTENT_TYPE).await?;
+    let mut answer = request(client, allow_behind).await?;
     let node = answer.node.clone();
     let interrupted = |why| CommandError::Failed(format!("{node}: the download was interrupted: {why}"));
     while let Some(chunk) = answer.chunk().await.map_err(interrupted)? {
         take(&chunk)?;
     }
     Ok(())
+}
+
+/// Opens the stream of a backup. Only a node that refuses gets the parameter `allow_behind`, which older ones don't know.
+async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CommandError> {
+    let request = RawRequest::get("/backup").stream();
+    let answer = client.send(&request).await?;
+    match answer.problem().filter(|problem| problem.problem_type == "/problems/catching-up") {
+        Some(_) if allow_behind => {
+            output::note(format_args!("{} has not caught up with its peers: the backup may lack data", answer.node));
+            return client.only(&answer.node).stream(&request.query("allow_behind", Some("true")), CONTENT_TYPE).await;
+        }
+        refusal => check_status(&answer, refusal.map(|_| "--allow-behind takes it anyway".to_owned()))?,
+    }
+    of_type(answer, CONTENT_TYPE)
 }
 
 pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CommandError> {

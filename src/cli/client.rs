@@ -94,11 +94,7 @@ impl NodeClient {
 
     /// Opens a stream of this media type.
     pub(super) async fn stream(&self, request: &RawRequest, media_type: &str) -> Result<RawResponse, CommandError> {
-        let answer = self.ask(&request.clone().stream()).await?;
-        match answer.header("content-type") {
-            Some(actual) if actual.starts_with(media_type) => Ok(answer),
-            _ => Err(CommandError::bad_answer(&answer, format_args!("its type is not {media_type}"))),
-        }
+        of_type(self.ask(&request.clone().stream()).await?, media_type)
     }
 
     /// Opens a stream of events again. Retries until it succeeds or the error is permanent.
@@ -120,6 +116,14 @@ fn token() -> Result<Option<String>, CommandError> {
         (Some(token), _) => Ok(Some(token.into_string().unwrap_or_default())),
         (None, Some(path)) => fs::read_to_string(&path).map(Some).map_err(CommandError::file(Path::new(&path))),
         (None, None) => Ok(None),
+    }
+}
+
+/// Checks the media type of an answer.
+pub(super) fn of_type(answer: RawResponse, media_type: &str) -> Result<RawResponse, CommandError> {
+    match answer.header("content-type") {
+        Some(actual) if actual.starts_with(media_type) => Ok(answer),
+        _ => Err(CommandError::bad_answer(&answer, format_args!("its type is not {media_type}"))),
     }
 }
 

@@ -8,6 +8,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use causeway_client::{Client, RawRequest};
+use clap::Args;
 use reqwest::StatusCode;
 
 use super::failure::CommandError;
@@ -17,21 +18,29 @@ use crate::security::tls::{self, ServerTrust};
 /// The time limit for the node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The arguments of `causeway healthcheck`.
+#[derive(Clone, Debug, Args)]
+pub struct HealthcheckArgs {
+    /// Asks GET /readyz/strict: the node must also have caught up with the peers that it reaches
+    #[arg(long)]
+    strict: bool,
+}
+
 /// Asks a node whether it is ready.
-pub(super) async fn healthcheck(node: &EnvironmentNode) -> Result<(), CommandError> {
-    let node = node.origin();
-    let why = match ask(&node).await {
+pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode) -> Result<(), CommandError> {
+    let (node, path) = (node.origin(), if check.strict { "/readyz/strict" } else { "/readyz" });
+    let why = match ask(&node, path).await {
         Ok((StatusCode::OK, _)) => return Ok(()),
-        Ok((status, body)) => format!("{node}/readyz answered {status}: {}", body.trim()),
-        Err(error) => format!("{node}/readyz: {error}"),
+        Ok((status, body)) => format!("{node}{path} answered {status}: {}", body.trim()),
+        Err(error) => format!("{node}{path}: {error}"),
     };
     Err(CommandError::Negative(format!("not ready: {why}")))
 }
 
-async fn ask(node: &str) -> Result<(StatusCode, String), Box<dyn Error>> {
+async fn ask(node: &str, path: &str) -> Result<(StatusCode, String), Box<dyn Error>> {
     let tls = tls::calls(ServerTrust::Anybody, None)?;
     let client = Client::builder([node]).timeout(TIMEOUT).connect_timeout(TIMEOUT).tls_config(tls).build()?;
-    let answer = client.send(node, &RawRequest::get("/readyz")).await?;
+    let answer = client.send(node, &RawRequest::get(path)).await?;
     Ok((answer.status().try_into()?, String::from_utf8_lossy(answer.body()).into_owned()))
 }
 
@@ -46,7 +55,7 @@ mod tests {
     use super::*;
 
     async fn check(listen: SocketAddr) -> Result<(), CommandError> {
-        healthcheck(&EnvironmentNode { listen, certificate: None }).await
+        healthcheck(&HealthcheckArgs { strict: false }, &EnvironmentNode { listen, certificate: None }).await
     }
 
     /// Answers one request with `response`.

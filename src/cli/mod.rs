@@ -198,7 +198,7 @@ pub enum CliCommand {
     /// Exits with 0 if the node that this environment configures is ready
     ///
     /// A node is ready if it answers GET /readyz with 200 within 2 s.
-    Healthcheck,
+    Healthcheck(healthcheck::HealthcheckArgs),
 }
 
 /// Runs a command and returns its exit code. `own` finds the node that this environment configures.
@@ -239,7 +239,9 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), Comman
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
         // The exit code must not be 2, which Docker reserves in health checks.
-        CliCommand::Healthcheck => healthcheck::healthcheck(&own().map_err(CommandError::Negative)?).await,
+        CliCommand::Healthcheck(check) => {
+            healthcheck::healthcheck(check, &own().map_err(CommandError::Negative)?).await
+        }
     }
 }
 
@@ -335,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_command_stands_alone() {
-        assert!(matches!(parse(&["healthcheck"]).unwrap().command, Some(CliCommand::Healthcheck)));
+        assert!(matches!(parse(&["healthcheck"]).unwrap().command, Some(CliCommand::Healthcheck(_))));
         assert_eq!(parse(&["healthcheck", "0"]).unwrap_err().exit_code(), 2);
     }
 

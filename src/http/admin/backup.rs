@@ -27,7 +27,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::NO_STORE;
 use crate::http::common::{query, sse};
-use crate::node::{NodeHandle, wall_now};
+use crate::node::{CatchUp, NodeHandle, wall_now};
 use crate::replica::View;
 use crate::storage::{BatchLimit, Snapshot};
 use crate::types::Address;
@@ -41,14 +41,15 @@ const PUBLISHED: Duration = Duration::from_secs(2);
 /// The size of one part.
 const PART: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
 
-refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
+refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CatchingUp]);
 
 /// Get the whole state as of one instant
 ///
 /// The answer is the file that `causeway backup` writes. `causeway restore` makes a data directory from it. An
-/// interrupted backup lacks its end.
+/// interrupted backup lacks its end. A node refuses if it is behind its peers, or if it is empty and has met none of them.
 #[utoipa::path(
     get, path = "/backup", operation_id = "backup", tag = "data",
+    params(("allow_behind" = Option<bool>, Query, nullable = false, description = "`true`: also from a node that is behind")),
     responses(
         (
             status = 200, description = "A backup, in the format of docs/internals/formats.md",
@@ -58,7 +59,12 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
     ),
 )]
 pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
-    let [] = query::params(request.uri().query(), [])?;
+    let [allow_behind] = query::params(request.uri().query(), ["allow_behind"])?;
+    match allow_behind.as_deref() {
+        None | Some("false") => check_caught_up(&state.node).await?,
+        Some("true") => {}
+        Some(other) => return Err(query::bad_value("allow_behind", other, "true or false")),
+    }
     if request.method() == Method::HEAD {
         return Ok(answer(Body::from_stream(stream::empty::<io::Result<Bytes>>())));
     }
@@ -91,6 +97,22 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
     // The request's span lasts until the backup ends.
     tokio::spawn(sending.in_current_span());
     Ok(answer(body(from)))
+}
+
+/// Refuses a backup that would look complete although it lacks the cluster's data.
+async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
+    node.wait_for_catch_up().await;
+    let (catch_up, view) = (node.catch_up(), node.view());
+    let why = match catch_up {
+        _ if node.is_receiving_state() => "this node is receiving a state transfer",
+        CatchUp::UnderWay => "this node may still lack writes from before its start",
+        CatchUp::CutOff if view.links.iter().any(|link| link.away_since.is_none()) => {
+            "this node lacks writes of a peer that does not send them"
+        }
+        CatchUp::CutOff if view.totals.keys == 0 => "this node is empty, and reaches none of its peers",
+        CatchUp::CutOff | CatchUp::Done => return Ok(()),
+    };
+    Err(Problem::new(Kind::CatchingUp, format!("{why}: take the backup later, or from another node")))
 }
 
 /// Returns a snapshot of the current state, and the head of its backup.

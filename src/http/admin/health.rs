@@ -1,4 +1,5 @@
 //! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither depends on a peer.
+//! `/readyz/strict`: whether it has also caught up.
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
@@ -8,7 +9,7 @@ use crate::causality::MAX_INCARNATIONS;
 use crate::http::common::problem::{Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::NO_STORE;
-use crate::node::Draining;
+use crate::node::{CatchUp, Draining};
 
 /// The answer to a health check when all is well.
 type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);
@@ -31,9 +32,9 @@ pub(super) async fn live() -> Healthy {
     HEALTHY
 }
 
-refusals!(
-    ReadyRefusals: &[Kind::ReadOnly, Kind::TooManyIncarnations, Kind::Draining, Kind::InsufficientStorage]
-);
+const NOT_READY: &[Kind] = &[Kind::ReadOnly, Kind::TooManyIncarnations, Kind::Draining, Kind::InsufficientStorage];
+
+refusals!(ReadyRefusals: NOT_READY);
 
 /// Check whether the node accepts reads and writes
 ///
@@ -62,4 +63,26 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     }
     state.node.has_room()?;
     Ok(HEALTHY)
+}
+
+refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
+
+/// Check whether the node is ready and has caught up
+///
+/// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
+/// that is cut off passes. A query is ignored.
+#[utoipa::path(
+    get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
+    responses(
+        (status = 200, description = "`ok`", body = String, content_type = "text/plain; charset=utf-8"),
+        StrictRefusals,
+    ),
+)]
+pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, Problem> {
+    let catch_up = state.node.catch_up();
+    let healthy = ready(state).await?;
+    if catch_up == CatchUp::UnderWay {
+        return Err(Problem::new(Kind::CatchingUp, "this node may still lack writes from before its start"));
+    }
+    Ok(healthy)
 }

@@ -40,6 +40,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
     Router::new()
         .route(routes::LIVEZ, get(health::live))
         .route(routes::READYZ, get(health::ready))
+        .route(routes::READYZ_STRICT, get(health::strictly_ready))
         .route(routes::METRICS, get(scrape::metrics))
         .route(routes::BACKUP, get(backup::backup))
         .route(routes::FINGERPRINT, get(fingerprint::fingerprint))

@@ -16,7 +16,7 @@ use crate::http::common::problem::{self, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, time, vector};
-use crate::node::NodeHandle;
+use crate::node::{CatchUp, NodeHandle};
 use crate::replica::{LinkId, Protocol, View};
 
 /// How many incarnations of each node `ancestry` shows.
@@ -61,6 +61,11 @@ struct StatusView {
     conflicts: u64,
     /// The size of the node's data on disk.
     disk_bytes: u64,
+    /// `serving`, `catching-up`, `draining` or `read-only`; of several, the last. Only a serving node passes
+    /// `/readyz/strict`.
+    state: &'static str,
+    /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it is cut off.
+    caught_up: bool,
     /// Whether a commit failed. The node then refuses writes until it is restarted.
     read_only: bool,
     /// Damaged data on this node that is not repaired yet; `null` if none is known.
@@ -250,6 +255,8 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 }
 
 fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
+    // Read first, so that a node that has caught up shows what it got.
+    let (state, caught_up) = (node.service_state().name(), node.catch_up() != CatchUp::UnderWay);
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
@@ -271,6 +278,8 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         siblings: report.siblings,
         conflicts: report.conflicts,
         disk_bytes: report.disk_bytes,
+        state,
+        caught_up,
         read_only: report.read_only,
         damage: report.damage.map(DamageView::from),
         twins: view

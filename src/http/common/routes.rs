@@ -23,6 +23,7 @@ pub(crate) const LATENCY: &str = "/latency";
 pub(crate) const DRAINING: &str = "/draining";
 pub(crate) const LIVEZ: &str = "/livez";
 pub(crate) const READYZ: &str = "/readyz";
+pub(crate) const READYZ_STRICT: &str = "/readyz/strict";
 pub(crate) const METRICS: &str = "/metrics";
 pub(crate) const WATCH: &str = "/watch";
 pub(crate) const OPENAPI: &str = "/openapi.json";
@@ -42,7 +43,7 @@ pub(crate) enum RequiredScope {
 pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
     let is_seen = matches!(*method, Method::GET | Method::HEAD);
     match route(path).map(|route| PATHS[route]) {
-        Some(LIVEZ | READYZ | OPENAPI) => RequiredScope::Nothing,
+        Some(LIVEZ | READYZ | READYZ_STRICT | OPENAPI) => RequiredScope::Nothing,
         Some(KEY) if !is_seen => RequiredScope::ForSome(Scope::Write),
         Some(KEYS) if method == Method::DELETE => RequiredScope::ForSome(Scope::Write),
         Some(READ | KEYS | KEY | ELEMENTS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
@@ -74,6 +75,7 @@ pub(crate) const PATHS: &[&str] = &[
     DRAINING,
     LIVEZ,
     READYZ,
+    READYZ_STRICT,
     METRICS,
     WATCH,
     OPENAPI,

@@ -29,7 +29,7 @@ use crate::requests::{is_sampled, trace_context};
 const TRACE_PARENT: &str = "traceparent";
 
 /// Programs ask for these all the time. Their spans would hide the others.
-const UNTRACED: [&str; 4] = ["/livez", "/readyz", "/status", "/metrics"];
+const UNTRACED: [&str; 5] = ["/livez", "/readyz", "/readyz/strict", "/status", "/metrics"];
 
 /// Decides which requests get a span, and makes it.
 #[derive(Debug)]

@@ -228,20 +228,20 @@ pub(crate) fn json_with_context(body: &impl Serialize, context: &str) -> Respons
 }
 
 /// Returns a JSON answer to a read of the node's state.
-pub(crate) fn json_of_state(transfer: IncomingTransfer, body: &impl Serialize, context: &str) -> Response {
+pub(crate) fn json_of_state(catching_up: CatchingUp, body: &impl Serialize, context: &str) -> Response {
     let mut response = json_with_context(body, context);
-    transfer.set_header(response.headers_mut());
+    catching_up.set_header(response.headers_mut());
     response
 }
 
-/// Whether a state transfer to this node is under way. Reads may then lack older writes.
+/// Whether this node is catching up, after its start or by a state transfer. Reads may then lack older writes.
 #[derive(Clone, Copy)]
-pub(crate) struct IncomingTransfer(bool);
+pub(crate) struct CatchingUp(bool);
 
-impl IncomingTransfer {
-    /// Must be called before the snapshot is taken. Later, the transfer may be over, and the snapshot lacks its writes.
+impl CatchingUp {
+    /// Must be called before the snapshot is taken. Later, the node may have caught up although the snapshot is behind.
     pub(crate) fn of(node: &NodeHandle) -> Self {
-        Self(node.is_receiving_state())
+        Self(node.expects_older_writes())
     }
 
     /// Adds the header `Causeway-Catching-Up`.

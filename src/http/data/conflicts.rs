@@ -14,7 +14,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve};
+use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
@@ -58,7 +58,7 @@ pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -
 }
 
 fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
-    let transfer = IncomingTransfer::of(&state.node);
+    let catching_up = CatchingUp::of(&state.node);
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut shown, mut more) = (Vec::new(), false);
@@ -79,5 +79,5 @@ fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Respon
     }
     let next = shown.last().filter(|_| more).map(KeySiblings::key);
     let context = state.contexts.of(snapshot.vector());
-    Ok(view::json_of_state(transfer, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
+    Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
 }

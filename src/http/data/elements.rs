@@ -18,7 +18,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, IncomingTransfer, Resolve, ValueBudget};
+use crate::http::common::view::{self, CatchingUp, Resolve, ValueBudget};
 use crate::types::{CollectionType, Element, Name, NameRange, ShownValue};
 
 /// A page of the elements of a hash or a set.
@@ -126,13 +126,13 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
 
 fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
     let ElementQuery { key, kind, after, limit, encoding } = query;
-    let transfer = IncomingTransfer::of(&state.node);
+    let catching_up = CatchingUp::of(&state.node);
     let (snapshot, max_bytes) = (state.node.snapshot()?, state.options.limits.answer_bytes);
     let context = state.contexts.of(snapshot.vector());
     let mut page = ElementsPage { context: &context.text, ..ElementsPage::default() };
     let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read(&key)?;
     if siblings.is_empty() {
-        return Ok(view::json_of_state(transfer, &page, page.context));
+        return Ok(view::json_of_state(catching_up, &page, page.context));
     }
     let wanted = Resolve::Newest.ordered(&siblings).into_iter().find_map(|sibling| match &sibling.value {
         ShownValue::Collection(it) if kind.is_none_or(|kind| kind == it.kind) => Some((it, sibling.expiry)),
@@ -157,7 +157,7 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
         page.elements.push(ElementView::new(collection.kind, &element, encoding));
         last = Some(element.address);
     }
-    Ok(view::json_of_state(transfer, &page, page.context))
+    Ok(view::json_of_state(catching_up, &page, page.context))
 }
 
 fn type_name(kind: CollectionType) -> &'static str {

@@ -125,9 +125,9 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
         .answers
         .clone()
         .make(bytes, move || {
-            let transfer = view::IncomingTransfer::of(&state.node);
+            let catching_up = view::CatchingUp::of(&state.node);
             let page = page(&state, wanted, resolve, encoding)?;
-            Ok(view::json_of_state(transfer, &page, &page.context))
+            Ok(view::json_of_state(catching_up, &page, &page.context))
         })
         .await
 }

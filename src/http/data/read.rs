@@ -21,7 +21,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::values::{ValueReader, has_collection};
-use crate::http::common::view::{self, IncomingTransfer, NO_STORE, Resolve};
+use crate::http::common::view::{self, CatchingUp, NO_STORE, Resolve};
 use crate::types::{ByteString, ShownValue, Siblings, Value};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -119,7 +119,7 @@ pub(super) async fn answer(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     // One snapshot, taken after the wait, so that value and context are from the same instant.
-    let transfer = IncomingTransfer::of(&state.node);
+    let catching_up = CatchingUp::of(&state.node);
     let snapshot = state.node.snapshot()?;
     let stored = snapshot.siblings(key)?;
     // Most reads need no clock.
@@ -143,11 +143,11 @@ pub(super) async fn answer(
     };
     let Some(ReadBody { bytes, kind, siblings, expires }) = body else {
         return Ok(ReadAnswer { status: StatusCode::NOT_FOUND, body: "key not found".into(), kind: TEXT, etag: None }
-            .with_state(transfer, &context, 0));
+            .with_state(catching_up, &context, 0));
     };
     let mut shown = ReadAnswer::of(bytes, kind, headers);
     shown.body = state.answers.hold(shown.body)?;
-    let mut response = shown.with_state(transfer, &context, siblings);
+    let mut response = shown.with_state(catching_up, &context, siblings);
     view::set_expiry_header(response.headers_mut(), expires);
     Ok(response)
 }
@@ -214,7 +214,7 @@ impl ReadAnswer {
         Self { status: StatusCode::OK, body, kind, etag: Some(etag) }
     }
 
-    fn with_state(self, transfer: IncomingTransfer, context: &StateContext, siblings: usize) -> Response {
+    fn with_state(self, catching_up: CatchingUp, context: &StateContext, siblings: usize) -> Response {
         let mut response = (self.status, self.body).into_response();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, self.kind);
@@ -224,7 +224,7 @@ impl ReadAnswer {
         if let Some(etag) = self.etag {
             headers.insert(ETAG, etag);
         }
-        transfer.set_header(headers);
+        catching_up.set_header(headers);
         response
     }
 }

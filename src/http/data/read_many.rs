@@ -17,7 +17,7 @@ use crate::http::common::params::{Base64Values, SessionHeaders};
 use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, IncomingTransfer, KeySiblings, Resolve};
+use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve};
 use crate::http::common::{body, json, query};
 use crate::types::Key;
 
@@ -93,7 +93,7 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
         .answers
         .clone()
         .make(most, move || {
-            let transfer = IncomingTransfer::of(&state.node);
+            let catching_up = CatchingUp::of(&state.node);
             let snapshot = state.node.snapshot()?;
             let context = state.contexts.of(snapshot.vector());
             let reader = ValueReader::new(&*snapshot, state.node.cluster_time(), most);
@@ -101,7 +101,7 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
                 Resolve::All => all(&keys, query, reader)?,
                 Resolve::Arrival | Resolve::Newest => plain(&keys, query, reader)?,
             };
-            Ok(view::json_of_state(transfer, &ReadManyAnswer { context: &context.text, ..answer }, &context.text))
+            Ok(view::json_of_state(catching_up, &ReadManyAnswer { context: &context.text, ..answer }, &context.text))
         })
         .await
 }

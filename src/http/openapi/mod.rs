@@ -79,6 +79,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         draining::set,
         health::live,
         health::ready,
+        health::strictly_ready,
         document,
     ),
 )]
@@ -155,7 +156,7 @@ fn complete(operation: &mut Value) {
         if answer["headers"].get("Causal-Context").is_some() {
             if reads {
                 answer["headers"]["Causeway-Catching-Up"] = json!({
-                    "description": "Present during a state transfer to this node; the answer may lack older writes",
+                    "description": "Present while the node catches up after its start, or receives a state transfer; the answer may lack older writes",
                     "schema": {"type": "string", "const": "1"},
                 });
             }

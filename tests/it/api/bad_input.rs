@@ -93,7 +93,7 @@ async fn bad_requests_get_documented_errors_and_change_nothing() {
 }
 
 /// Problems that no single request can cause. `api.rs` and its other modules test those that can be caused otherwise.
-const NOT_BY_INPUT: [&str; 15] = [
+const NOT_BY_INPUT: [&str; 16] = [
     "not-authenticated",
     "not-allowed",
     "too-many-siblings",
@@ -104,6 +104,7 @@ const NOT_BY_INPUT: [&str; 15] = [
     "storage-unreadable",
     "context-not-reached",
     "overloaded",
+    "catching-up",
     "draining",
     "read-only",
     "too-many-incarnations",

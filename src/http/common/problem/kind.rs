@@ -81,6 +81,7 @@ kinds! {
     StorageUnreadable INTERNAL_SERVER_ERROR "storage-unreadable" "A stored record can't be read",
     ContextNotReached SERVICE_UNAVAILABLE "context-not-reached" "This node lacks what the context includes",
     Overloaded SERVICE_UNAVAILABLE "overloaded" "Too much at once",
+    CatchingUp SERVICE_UNAVAILABLE "catching-up" "This node has not caught up with its peers",
     Draining SERVICE_UNAVAILABLE "draining" "This node is being drained",
     ReadOnly SERVICE_UNAVAILABLE "read-only" "This node is read-only",
     TooManyIncarnations SERVICE_UNAVAILABLE "too-many-incarnations" "This node was restarted too often",
