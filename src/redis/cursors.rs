@@ -2,16 +2,21 @@
 //! number that it gave out. Connections share the numbers, because a pool may continue a scan on another one.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Beyond this, the oldest cursors are forgotten.
 const MAX_BYTES: usize = 8 << 20;
 const CURSOR_BYTES: usize = 48;
 
+/// Cursors count through these numbers, and then begin again. Lua turns a number with more than 14 digits into text with an exponent.
+const NUMBERS: Range<u64> = 1 << 32..10_u64.pow(14);
+const NUMBER_COUNT: u64 = NUMBERS.end - NUMBERS.start;
+
 pub(super) struct ScanCursors(Mutex<CursorQueue>);
 
 struct CursorQueue {
-    /// The cursor of the first key.
+    /// The place of the first key's cursor among the [`NUMBERS`].
     first: u64,
     keys: VecDeque<Arc<[u8]>>,
     bytes: usize,
@@ -19,8 +24,11 @@ struct CursorQueue {
 
 impl ScanCursors {
     pub(super) fn new() -> Self {
-        // A cursor of another node or process must not be valid here. JavaScript's numbers are exact up to 2⁵³.
-        let first = fastrand::u64(1 << 32..1 << 48);
+        // A cursor of another node or process is valid here with a chance of less than 1 in 500 million.
+        Self::beginning_at(fastrand::u64(..NUMBER_COUNT))
+    }
+
+    fn beginning_at(first: u64) -> Self {
         Self(Mutex::new(CursorQueue { first, keys: VecDeque::new(), bytes: 0 }))
     }
 
@@ -31,18 +39,36 @@ impl ScanCursors {
             && let Some(oldest) = queue.keys.pop_front()
         {
             queue.bytes -= CURSOR_BYTES + oldest.len();
-            queue.first += 1;
+            queue.first = (queue.first + 1) % NUMBER_COUNT;
         }
         queue.keys.push_back(key);
-        queue.first + queue.keys.len() as u64 - 1
+        NUMBERS.start + (queue.first + queue.keys.len() as u64 - 1) % NUMBER_COUNT
     }
 
     pub(super) fn find(&self, cursor: u64) -> Option<Arc<[u8]>> {
-        let queue = self.lock();
-        queue.keys.get(usize::try_from(cursor.checked_sub(queue.first)?).ok()?).cloned()
+        let (place, queue) = (NUMBERS.contains(&cursor).then(|| cursor - NUMBERS.start)?, self.lock());
+        queue.keys.get(usize::try_from((place + NUMBER_COUNT - queue.first) % NUMBER_COUNT).ok()?).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, CursorQueue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_have_at_most_14_digits_from_any_start() {
+        let near_the_end = ScanCursors::beginning_at(NUMBER_COUNT - 2);
+        for cursors in std::iter::repeat_with(ScanCursors::new).take(100).chain([near_the_end]) {
+            let given = [0, 1, 2, 3].map(|key| (cursors.remember([key].into()), key));
+            for (cursor, key) in given {
+                assert!((1..100_000_000_000_000).contains(&cursor), "{cursor}");
+                assert_eq!(cursors.find(cursor).as_deref(), Some(&[key][..]));
+                assert_eq!([cursors.find(cursor + NUMBER_COUNT), ScanCursors::new().find(cursor)], [None, None]);
+            }
+        }
     }
 }
