@@ -20,6 +20,7 @@ pub struct TokenArgs {
 }
 
 pub(super) fn run(token: &TokenArgs) -> Result<(), CommandError> {
+    token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CommandError::Usage)?;
     let mut random = [0; 32];
     getrandom::fill(&mut random).map_err(|error| CommandError::Failed(format!("no random bits: {error}")))?;
     let issued = auth::issue(random, &token.name, &token.scopes, &token.prefixes);
@@ -27,4 +28,11 @@ pub(super) fn run(token: &TokenArgs) -> Result<(), CommandError> {
     output::note("the first line is the token, which can't be shown again; add the second to CAUSEWAY_TOKENS_FILE");
     output::line(secret)?;
     output::line(line)
+}
+
+fn check_prefix(prefix: &str) -> Result<(), String> {
+    if prefix == "*" {
+        return Err("--prefix takes no pattern: leave it out for all keys".to_owned());
+    }
+    auth::check_prefix(prefix).map_err(|mistake| format!("--prefix has {mistake}. Only the file decodes such escapes"))
 }

@@ -188,15 +188,20 @@ fn from_hex(text: &str) -> Option<TokenHash> {
     Some(hash)
 }
 
-/// Parses a prefix. Patterns and quoted strings are refused, since no key begins with their `*` or quotes.
 fn prefix(text: &str) -> Result<String, &'static str> {
+    check_prefix(text)?;
+    decoded(text).ok_or("a prefix that can't be decoded")
+}
+
+/// Refuses patterns and quoted strings, since no key begins with their `*` or quotes.
+pub fn check_prefix(text: &str) -> Result<(), &'static str> {
     if text != ALL && text.ends_with(ALL) {
         return Err("a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys)");
     }
     if ['"', '\''].iter().any(|quote| text.len() > 1 && text.starts_with(*quote) && text.ends_with(*quote)) {
         return Err("a prefix in quotes: write it without them (%22 and %27 for quotes in keys)");
     }
-    decoded(text).ok_or("a prefix that can't be decoded")
+    Ok(())
 }
 
 /// Decodes a prefix, in which `%` and two hexadecimal digits stand for a byte. It must not be empty or `*`.

@@ -4,6 +4,7 @@ mod backup;
 mod collections;
 mod follow;
 mod secret;
+mod token;
 mod values;
 mod verify;
 
