@@ -14,20 +14,11 @@ use crate::budget::Lease;
 use crate::causality::Dot;
 use crate::node::KeyReader;
 use crate::security::auth::{Grant, Scope};
+use crate::types::key_name::{DATABASES, stored_key};
 use crate::types::{Key, KeyVersion, Keyspace};
-
-/// The prefix of each database's keys. Database 0 has all other keys.
-pub(super) const DATABASES: [&str; 16] = [
-    "", "db1/", "db2/", "db3/", "db4/", "db5/", "db6/", "db7/", "db8/", "db9/", "db10/", "db11/", "db12/", "db13/",
-    "db14/", "db15/",
-];
 
 /// How long `EXEC` may keep all other writes waiting.
 const MAX_TRANSACTION: Duration = Duration::from_secs(5);
-
-pub(super) fn database_of(key: &str) -> usize {
-    if key.starts_with("db") { DATABASES.iter().rposition(|prefix| key.starts_with(prefix)).unwrap_or(0) } else { 0 }
-}
 
 /// The state of a connection that commands change. Cheap to clone.
 #[derive(Clone, Default)]
@@ -124,15 +115,8 @@ impl<'a> Call<'a, '_> {
     }
 
     pub(super) fn key_in(&self, database: usize, name: &'a [u8]) -> Result<Cow<'a, str>> {
-        let not_text = |_| refusal("ERR", "a key must be UTF-8: let your library write keys as strings");
-        let name = std::str::from_utf8(name).map_err(not_text)?;
-        let key: Cow<'a, str> = if database == 0 { name.into() } else { [DATABASES[database], name].concat().into() };
-        match database_of(&key) {
-            own if own == database => self.check_covered(&key, "the key").map(|()| key),
-            other => {
-                Err(refusal("ERR", format!("keys that begin with db{other}/ are database {other}: use SELECT {other}")))
-            }
-        }
+        let key = stored_key(database, name);
+        self.check_covered(&key, "the key").map(|()| key)
     }
 
     /// Refuses a key or a prefix that the token does not cover.

@@ -79,7 +79,6 @@ impl From<KeyspaceError> for CommandError {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
-            KeyspaceError::EmptyKey => refusal("ERR", "a key can't be empty"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),

@@ -18,8 +18,8 @@ impl<'a> Glob<'a> {
         Ok(Self(pattern))
     }
 
-    /// Returns the text with which all matches begin.
-    pub(super) fn prefix(self) -> String {
+    /// Returns the bytes with which all matches begin.
+    pub(super) fn prefix(self) -> Vec<u8> {
         let (mut prefix, mut pattern) = (Vec::new(), self.0);
         while let [b'\\', byte, rest @ ..] | [byte, rest @ ..] = pattern
             && !b"*?[".contains(&pattern[0])
@@ -27,7 +27,7 @@ impl<'a> Glob<'a> {
             prefix.push(*byte);
             pattern = rest;
         }
-        prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned()
+        prefix
     }
 
     pub(super) fn matches(self, mut text: &[u8]) -> bool {

@@ -11,6 +11,7 @@ mod faults;
 mod floods;
 mod generator;
 mod http;
+mod key_names;
 mod node;
 mod telemetry;
 

@@ -11,6 +11,7 @@ use super::value::Wide;
 use super::{FormatError, ancestry, dto, frame};
 use crate::causality::{Dot, Hlc};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, RequestRecord, TraceContext};
+pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{ElementEntry, Entry, Expiry, Meta, MinProtocol, Name, Value};
 
 const WHAT: &str = "op";
@@ -18,10 +19,6 @@ const VERSION: u8 = 1;
 /// Only ops that [need](Op::min_protocol) protocol 3 have this version, so that older nodes can read all others.
 const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
-
-/// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
-/// other kinds of records put before a key.
-pub const MAX_KEY_BYTES: usize = u16::MAX as usize - 1;
 
 /// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
 /// text below 24 bytes is added to that byte, a greater length follows it.

@@ -8,7 +8,11 @@ use super::meta::Meta;
 use super::value::{CollectionType, MinProtocol, Value};
 use crate::causality::Dot;
 
-/// A key: 1 to `Limits::key_bytes` bytes of UTF-8.
+/// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
+/// other kinds of records put before a key.
+pub const MAX_KEY_BYTES: usize = u16::MAX as usize - 1;
+
+/// A key: 1 to [`MAX_KEY_BYTES`] bytes of UTF-8.
 pub type Key = Arc<str>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

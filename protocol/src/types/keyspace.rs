@@ -3,6 +3,7 @@
 //!
 //! This file has the commands that work on all types. The file of each type has its own.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::change::{Change, Life};
@@ -10,6 +11,7 @@ use super::collection::draft::ElementChanges;
 use super::counter::{Add, Restart};
 use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
+use super::key_name::counted_bytes;
 use super::key_state::{Port, newest_value};
 use super::records::{KeyStates, Unreadable};
 use super::siblings::Siblings;
@@ -27,7 +29,6 @@ pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyspaceError {
     WrongType,
-    EmptyKey,
     /// With the value of the limit.
     OverLimit(Limit, usize),
     Unreadable(String),
@@ -93,6 +94,13 @@ pub(super) enum Edit {
 /// The siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
 pub type KeyVersion = Vec<(Dot, Expiry)>;
 
+/// How often a key was looked up and had a value, or had none.
+#[derive(Clone, Copy, Default)]
+pub struct Lookups {
+    pub hits: u64,
+    pub misses: u64,
+}
+
 pub struct Keyspace<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) limits: KeyspaceLimits,
@@ -102,12 +110,13 @@ pub struct Keyspace<'a> {
     bytes: usize,
     /// How many records of elements the deleted keys have.
     deleted_records: u64,
+    lookups: Cell<Lookups>,
 }
 
 impl<'a> Keyspace<'a> {
     /// `records` returns keys with all their values. `now` is cluster time.
     pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
-        Self { records, limits, now, drafts: BTreeMap::new(), bytes: 0, deleted_records: 0 }
+        Self { records, limits, now, drafts: BTreeMap::new(), bytes: 0, deleted_records: 0, lookups: Cell::default() }
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -127,10 +136,22 @@ impl<'a> Keyspace<'a> {
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Item>> {
-        match self.drafts.get(key) {
-            Some(draft) => Ok(draft.item.clone()),
-            None => self.item_of(key, &self.stored(key)?),
-        }
+        Ok(self.looked_up(match self.drafts.get(key) {
+            Some(draft) => draft.item.clone(),
+            None => self.item_of(key, &self.stored(key)?)?,
+        }))
+    }
+
+    /// Counts the result of a lookup.
+    fn looked_up<T>(&self, found: Option<T>) -> Option<T> {
+        let (Lookups { hits, misses }, is_hit) = (self.lookups.get(), found.is_some());
+        self.lookups.set(Lookups { hits: hits + u64::from(is_hit), misses: misses + u64::from(!is_hit) });
+        found
+    }
+
+    /// Returns the lookups since the last call. A command may look one key up several times.
+    pub fn take_lookups(&self) -> Lookups {
+        self.lookups.take()
     }
 
     /// Returns the siblings that a key had before the transaction.
@@ -225,12 +246,9 @@ impl<'a> Keyspace<'a> {
     }
 
     pub(super) fn draft(&mut self, key: &str, item: Option<Item>, edit: Edit) -> Result<()> {
-        if key.is_empty() {
-            return Err(KeyspaceError::EmptyKey);
-        }
         // A longer key may have come from another node, and can be deleted.
         if item.is_some() {
-            self.check(Limit::KeyBytes, key.len())?;
+            self.check(Limit::KeyBytes, counted_bytes(key))?;
         }
         let written = match (&edit, &item) {
             (Edit::Elements(changes), _) => changes.bytes,

@@ -16,6 +16,7 @@ pub(crate) use self::changes::changes;
 use super::options::HttpLimits;
 use super::problem::{Kind, Problem, key_too_long, shown};
 use crate::types::Key;
+use crate::types::key_name::counted_bytes;
 
 /// Why the JSON of a request can be refused.
 pub(crate) const REFUSALS: &[Kind] = &[
@@ -320,7 +321,7 @@ impl JsonShape for OneKey<'_> {
             self.findings.note(|| Problem::new(Kind::EmptyKey, "a key is empty").about(key));
             return None;
         }
-        if key.len() > self.max_bytes {
+        if counted_bytes(key) > self.max_bytes {
             self.findings.note(|| key_too_long(key, self.max_bytes));
             return None;
         }

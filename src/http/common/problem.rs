@@ -18,6 +18,7 @@ use crate::node::{DiskReserveReached, Draining, NotReached, SubmitError};
 use crate::replica::WriteError;
 use crate::storage::StorageError;
 use crate::types::Unreadable;
+use crate::types::key_name::counted_bytes;
 
 impl Kind {
     /// Returns the setting on which such a refusal depends, if it is always the same.
@@ -108,7 +109,7 @@ impl Problem {
 }
 
 pub(crate) fn key_too_long(key: &str, limit: usize) -> Problem {
-    let detail = format!("the key has {} bytes, the limit is {limit}", key.len());
+    let detail = format!("the key has {} bytes, the limit is {limit}", counted_bytes(key));
     Problem::new(Kind::KeyTooLong, detail).about(key).with("limit", limit)
 }
 

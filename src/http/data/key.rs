@@ -18,6 +18,7 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::Resolve;
 use crate::http::common::{body, query, routes, ttl};
+use crate::types::key_name::counted_bytes;
 use crate::types::{Change, Key, Life, Value};
 
 refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CollectionTooLarge]);
@@ -100,7 +101,7 @@ fn key_in(uri: &Uri) -> Result<Cow<'_, str>, Problem> {
 
 fn writable_key(state: &DataState, request: &Request) -> Result<Key, Problem> {
     let (key, limit) = (key_in(request.uri())?, state.options.limits.key_bytes);
-    if key.len() > limit {
+    if counted_bytes(&key) > limit {
         return Err(problem::key_too_long(&key, limit));
     }
     KeyAccess::of(request.extensions()).to_key(&key)?;

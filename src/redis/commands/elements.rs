@@ -87,7 +87,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     }
     let options = ScanOptions::take(call, false)?;
     let is_small = call.keys.is_at_most(&key, kind, SMALL_COLLECTION)?;
-    let mut range = NameRange::with_prefix(kind, options.pattern.prefix().as_bytes());
+    let mut range = NameRange::with_prefix(kind, &options.pattern.prefix());
     match call.server.cursors.find(cursor).and_then(|name| Name::from_bytes(&name)) {
         Some(last) if range.contains(&last) => range = range.after(last),
         _ if cursor == 0 || is_small => {}

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, btree_map};
 
 use super::keys::type_name;
-use crate::redis::call::{Call, DATABASES, database_of};
+use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{OK, Reply, check_size};
 use crate::storage::FetchSize;
+use crate::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
 use crate::types::{Item, Key};
 
 const DEFAULT_COUNT: usize = 10;
@@ -31,7 +32,7 @@ struct KeyWalk {
 
 impl KeyWalk {
     fn new(call: &Call, database: Option<usize>, pattern: Glob, after: Option<Key>) -> Result<Self> {
-        let prefix = [DATABASES[database.unwrap_or(0)], &pattern.prefix()].concat();
+        let prefix = stored_prefix(database.unwrap_or(0), &pattern.prefix());
         call.check_covered(&prefix, "all keys with the prefix")?;
         let size = FetchSize(DEFAULT_COUNT + 1);
         Ok(Self { prefix, database, page: btree_map::IntoIter::default(), after, is_last_page: false, size })
@@ -89,11 +90,6 @@ impl KeyWalk {
     }
 }
 
-/// Returns a key without the prefix of its database.
-fn name_of(key: &str) -> &[u8] {
-    &key.as_bytes()[DATABASES[database_of(key)].len()..]
-}
-
 pub(super) struct ScanOptions<'a> {
     pub(super) pattern: Glob<'a>,
     pub(super) count: usize,
@@ -136,8 +132,8 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
             break call.server.cursors.remember(last.into());
         }
         let has_type = |item: Item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(&item));
-        if item.is_some_and(has_type) && options.pattern.matches(name_of(&key)) {
-            names.push(name_of(&key).into());
+        if item.is_some_and(has_type) && options.pattern.matches(&name_of(&key)) {
+            names.push(name_of(&key)[..].into());
         }
         (visited, bytes, last) = (visited + 1, bytes + key.len(), Some(key));
     };
@@ -148,10 +144,10 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
     let pattern = Glob::new(call.bytes()?)?;
     let (mut walk, mut names, mut bytes) = (KeyWalk::of_session(call, pattern)?, Vec::new(), 0);
     while let Some(key) = walk.next_live(call)? {
-        if pattern.matches(name_of(&key)) {
+        if pattern.matches(&name_of(&key)) {
             check_size(bytes, call.server.options.limits.answer_bytes)?;
             bytes += name_of(&key).len() + "$1\r\n\r\n".len();
-            names.push(name_of(&key).into());
+            names.push(name_of(&key)[..].into());
         }
     }
     Ok(Reply::Array(names))
@@ -168,7 +164,7 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
 pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
     let mut walk = KeyWalk::of_session(call, Glob::ALL)?;
     let first = std::iter::from_fn(|| walk.next_live(call).transpose()).take(RANDOM_CHOICES);
-    Ok(fastrand::choice(first.collect::<Result<Vec<_>>>()?).as_deref().map(name_of).into())
+    Ok(fastrand::choice(first.collect::<Result<Vec<_>>>()?).as_deref().map(name_of).as_deref().into())
 }
 
 /// Deletes as many keys as suit one op. If more remain, it notes in the session where it stopped, and is called again.

@@ -33,7 +33,7 @@ proptest! {
         let glob = Glob::new(pattern.as_bytes()).unwrap();
         let parts = ["", "a", "é", "*", "[", "\\"];
         for text in parts.iter().flat_map(|first| parts.map(|second| [first, second].concat())) {
-            prop_assert!(!glob.matches(text.as_bytes()) || text.starts_with(&glob.prefix()), "{text}");
+            prop_assert!(!glob.matches(text.as_bytes()) || text.as_bytes().starts_with(&glob.prefix()), "{text}");
         }
     }
 }

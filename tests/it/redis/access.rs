@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -14,13 +15,13 @@ use crate::support::authority::{Authority, TlsFiles};
 use crate::support::tokens::{self, Issued, issue};
 use crate::support::until;
 
-async fn node_with(issued: &[&Issued]) -> (RedisNode, NamedTempFile) {
+pub(super) async fn node_with(issued: &[&Issued]) -> (RedisNode, NamedTempFile) {
     let file = NamedTempFile::new().unwrap();
     tokens::write(file.path(), issued);
     (RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await, file)
 }
 
-fn client_with(node: &RedisNode, issued: &Issued) -> Client {
+pub(super) fn client_with(node: &RedisNode, issued: &Issued) -> Client {
     let mut client = node.client();
     client.call(&format!("AUTH {}", issued.token));
     client
@@ -48,6 +49,21 @@ async fn every_command_needs_a_valid_token() {
     assert_eq!(client.next_reply(), None);
     assert_eq!(other.call("GET a"), "1");
     assert!(!node.process.log().contains(&revoked.token));
+}
+
+#[tokio::test]
+async fn a_password_at_a_node_without_tokens_gets_one_warning() {
+    for command in ["AUTH private", "AUTH default private", "HELLO 3 AUTH default private"] {
+        let mut node = RedisNode::start(&[]).await;
+        for mut client in [node.client(), node.client()] {
+            client.pipeline(command);
+        }
+        node.process.signal(Signal::TERM);
+        node.process.ended().await;
+        let log = node.process.log();
+        let warnings = log.lines().filter(|line| line.contains("WARN") && line.contains("CAUSEWAY_TOKENS_FILE"));
+        assert_eq!((warnings.count(), log.contains("private")), (1, false), "{command}: {log}");
+    }
 }
 
 #[tokio::test]

@@ -44,6 +44,12 @@ impl<S: Read + Write> Client<S> {
         commands.split("; ").map(|_| self.reply()).collect()
     }
 
+    /// Sends one command whose words are any bytes, and returns its reply.
+    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Value {
+        self.send(&encode_words(words.iter().map(|word| word.to_vec())));
+        self.reply()
+    }
+
     /// Sends commands that must succeed, and returns the last reply.
     #[track_caller]
     pub(crate) fn call(&mut self, commands: &str) -> Value {
@@ -129,13 +135,14 @@ pub(super) fn encode(commands: &str) -> Vec<u8> {
         BINARY => b"\xff\0\r\n".to_vec(),
         plain => plain.into(),
     };
-    let command = |command: &str| {
-        let frame = Frame2::Array(command.split(' ').map(word).map(Frame2::BulkString).collect());
-        let mut bytes = vec![0; frame.encode_len(false)];
-        resp2::encode::encode(&mut bytes, &frame, false).unwrap();
-        bytes
-    };
-    commands.split("; ").map(command).collect::<Vec<_>>().concat()
+    commands.split("; ").map(|command| encode_words(command.split(' ').map(word))).collect::<Vec<_>>().concat()
+}
+
+fn encode_words(words: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+    let frame = Frame2::Array(words.map(Frame2::BulkString).collect());
+    let mut bytes = vec![0; frame.encode_len(false)];
+    resp2::encode::encode(&mut bytes, &frame, false).unwrap();
+    bytes
 }
 
 fn decode(bytes: &[u8]) -> Option<(Value, usize)> {

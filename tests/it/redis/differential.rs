@@ -194,6 +194,14 @@ async fn unusual_bytes_get_the_replies_of_redis() {
         "SET a 1 PXAT 1\nGET a\nSET a 2\nGETEX a EXAT 1\nEXISTS a",
         "INCRBYFLOAT f 0.1\nINCRBYFLOAT f 0.2\nINCRBYFLOAT f 10.2\nINCRBYFLOAT g 1e-20\nINCRBYFLOAT g 1e22",
         "SADD m ''\nSMOVE m m ''\nSMOVE m n ''\nEXISTS m\nSRANDMEMBER n -2\nSPOP n\nEXISTS n",
+        r#"FLUSHALL
+           MSET "\xac\xed\x00\x05t" 1 "\x1aAC" 2 "\xc3" 3 "\xc3\xa9t" 4 db1/x 5 "" 6
+           KEYS "\xac\xed*"
+           KEYS "\x1a*"
+           KEYS "\xc3?t"
+           KEYS ?
+           KEYS db1/*
+           GET """#,
         "HSET h a 1\nHDEL h a\nWATCH h\nDEL h\nMULTI\nEXEC",
     ];
     let mut differences = Vec::new();

@@ -37,6 +37,9 @@ const SESSION_FORMS: &str = "
     hello 2|3|3|4|x [setname+n|auth+default+x], hello|reset|exec|discard, client getname|id|setname+V,
     config get databases|timeout|maxmemory-p?licy, command+count|info+cluster";
 
+/// Keys that are stored under another name, and text that looks like such a name.
+const UNUSUAL_KEYS: [&str; 6] = [EMPTY, BINARY, "db1/a", "\u{1a}empty", "db1\u{1a}2Fa", "a\u{1a}"];
+
 pub(super) struct Generator {
     random: Random,
     lives: u64,
@@ -102,6 +105,7 @@ impl Generator {
 
     fn word(&mut self, word: &str) -> String {
         let choices = match word {
+            "K" | "G" if self.random.percent(10) => return self.choose(&UNUSUAL_KEYS.join(" "), ' ').to_owned(),
             "K" => "a a b b ab c] é",
             "G" => "s s s t t t u a b",
             "V" | "N" | "R" | "E" if self.random.percent(5) => EMPTY,
@@ -126,9 +130,10 @@ impl Generator {
             "U" => "9000000000 9000000000 9000000001 900000000000 0 -1 x 9223372036854775807",
             "W" => "9000000000000 9000000000499 9000000000500 9000000001000 0 -1 x",
             "P" => {
-                return (0..=self.random.below(5))
-                    .map(|_| self.choose(r"* * * ? a a b c [ [ ] ] ^ a-c \", ' '))
-                    .collect();
+                let pattern: String =
+                    (0..=self.random.below(5)).map(|_| self.choose(r"* * * ? a a b c [ [ ] ] ^ a-c \", ' ')).collect();
+                // In Redis, one star matches the empty key, but several stars don't.
+                return if pattern.bytes().all(|byte| byte == b'*') { "*".to_owned() } else { pattern };
             }
             "float" | "urn" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::RedisNode;
-use super::client::{BINARY, Client, EMPTY, assert_error, encode};
+use super::client::{Client, assert_error, encode};
 use crate::support::api::send;
 use crate::support::until;
 
@@ -122,9 +122,6 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
         ("MULTI; MSET a 1 b 1; MSET c 1 d 1; EXEC".to_owned(), "CAUSEWAY_MAX_ENTRIES"),
         ("MGET a b c d".to_owned(), "CAUSEWAY_MAX_ENTRIES"),
         (format!("MULTI; {}EXEC", format!("SET a {value}; ").repeat(8)), "EXECABORT"),
-        (format!("MSET a 1 {EMPTY} 1"), "can't be empty"),
-        (format!("MSET a 1 {BINARY} 1"), "UTF-8"),
-        ("MSET a 1 db2/a 1".to_owned(), "SELECT 2"),
     ];
     for ((commands, problem), round) in cases.iter().zip(1..) {
         let replies = client.pipeline(&format!("INCR n; {commands}; INCR n; DBSIZE"));

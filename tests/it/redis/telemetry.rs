@@ -34,11 +34,11 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
     let (cluster, ports) = cluster(&settings).await;
     cluster.cut_off(0);
     let mut client = Client::connect(ports[0]);
-    client.expect_error("GET db1/private", "SELECT 1");
+    client.expect_error(&format!("SETNX {} 1", "private".repeat(2_000)), "CAUSEWAY_MAX_KEY_BYTES");
     client.call("SET private-key private-value");
     let set = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == "SET").cloned()).await;
     assert_eq!((&*set.service, &*set.attributes["db.system.name"]), ("node0", "redis"));
-    assert!(set.attributes.contains_key("causeway.dot") && !set.is_error && collector.named("GET")[0].is_error);
+    assert!(set.attributes.contains_key("causeway.dot") && !set.is_error && collector.named("SETNX")[0].is_error);
     assert!(collector.named("apply").is_empty());
     cluster.heal();
     collector.until_trace_has(PATIENCE, &set.trace_id, &WHOLE[1..]).await;
