@@ -15,6 +15,9 @@ const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, b
      port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE is enough, or CAUSEWAY_TOKENS_FILE for the client port \
      only. CAUSEWAY_INSECURE=1 turns this check off";
 
+const NO_TOKENS: &str = "and this node has no tokens: anybody who can connect can read and write all keys. Set \
+     CAUSEWAY_TOKENS_FILE to admit only your clients";
+
 /// The files that protect a node, and their content.
 #[derive(Debug)]
 pub(super) struct Protection {
@@ -51,7 +54,7 @@ fn read<T>(
 
 impl Protection {
     /// Records a problem for each unprotected listener that other machines can reach. With `CAUSEWAY_INSECURE=1`, it
-    /// only adds a warning.
+    /// only adds a warning. It also warns of a port that is protected against false peers, but admits all clients.
     pub(super) fn check(
         &self,
         values: &mut MergedValues,
@@ -63,6 +66,12 @@ impl Protection {
         // Peers have no tokens, so tokens protect a listener only if it serves no peers.
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
         let is_protected = self.secrets.is_some() || (tls::requires_peer_certificates(tls) && only_clients);
+        if is_protected && self.tokens.is_none() {
+            for (setting, address) in [("CAUSEWAY_LISTEN", listen), ("CAUSEWAY_REDIS_LISTEN", redis)] {
+                let open = address.filter(|address| !is_local(*address));
+                values.warnings.extend(open.map(|address| format!("{setting} is {address}, {NO_TOKENS}")));
+            }
+        }
         let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);
         let clients = listen.filter(|listen| !clients_allowed && !is_local(*listen)).map(|listen| listen.to_string());
         let redis_allowed = is_protected || self.tokens.is_some();

@@ -312,7 +312,7 @@ fn only_loopback_is_allowed_without_a_secret() {
         let warnings = load(&node0(&[(key, address), ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings;
         assert!(warnings[0].contains(address) && warnings.len() == 1, "{warnings:?}");
         let config = load(&node0(&[(key, address), ("CAUSEWAY_SECRET_FILE", &path)])).unwrap();
-        assert!(config.secrets.is_some() && config.warnings.is_empty());
+        assert!(config.secrets.is_some() && config.warnings.len() == usize::from(key == "CAUSEWAY_LISTEN"));
     }
     let both = node0(&[("CAUSEWAY_LISTEN", "0.0.0.0:8000"), ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")]);
     assert_eq!(problems(&both).len(), 2);

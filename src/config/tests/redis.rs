@@ -21,3 +21,21 @@ fn an_unprotected_port_is_only_for_this_machine() {
     let (_file, path) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
     assert!(load(&node0(&[OPEN, ("CAUSEWAY_SECRET_FILE", &path)])).is_ok());
 }
+
+#[test]
+fn each_open_port_without_tokens_gets_one_warning() {
+    let (_secret, secret) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
+    let (_tokens, tokens) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
+    let warnings = |http, redis, tokens| {
+        let ports = [("CAUSEWAY_LISTEN", http), ("CAUSEWAY_REDIS_LISTEN", redis)];
+        let files = [("CAUSEWAY_SECRET_FILE", &*secret), ("CAUSEWAY_TOKENS_FILE", tokens)];
+        let warnings = load(&node0(&[ports, files].concat())).unwrap().warnings;
+        assert!(warnings.iter().all(|warning| warning.contains("Set CAUSEWAY_TOKENS_FILE")), "{warnings:?}");
+        warnings.iter().map(|warning| warning.split(',').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let both = ["CAUSEWAY_LISTEN is 0.0.0.0:8000", "CAUSEWAY_REDIS_LISTEN is [::]:6379"];
+    assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", ""), both);
+    assert_eq!(warnings("127.0.0.1:8000", "[::]:6379", ""), both[1..]);
+    assert_eq!(warnings("127.0.0.1:8000", "[::1]:6379", ""), both[..0]);
+    assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", &tokens), both[..0]);
+}

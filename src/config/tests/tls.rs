@@ -113,7 +113,7 @@ fn certificates_protect_a_separate_peer_port() {
     let open = [("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
     let apart = [open[0], ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")];
     let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &apart)).unwrap();
-    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    assert!(matches!(&config.warnings[..], [only] if only.contains("CAUSEWAY_TOKENS_FILE")), "{:?}", config.warnings);
     for (ca, variables) in [("ca.pem", &open[..]), ("", &apart)] {
         let listed = problems(&files.node0("node.pem", "key.pem", ca, variables));
         assert_eq!(listed.len(), variables.len(), "{listed:?}");

@@ -1,5 +1,9 @@
 //! Commands that set up a connection.
 
+use std::sync::Once;
+
+use tracing::warn;
+
 use super::replication::role_in_hello;
 use super::server::{REDIS_VERSION, subcommand_error};
 use crate::redis::call::{Call, ClientSession};
@@ -45,10 +49,13 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn auth(call: &mut Call) -> Result<Reply> {
     match call.args.len() {
-        1 if call.server.options.clients.tokens().is_none() => Err(error(
-            "AUTH <password> called without any password configured for the default user. Are you sure your \
-             configuration is correct?",
-        )),
+        1 if call.server.options.clients.tokens().is_none() => {
+            warn_of_unchecked_password();
+            Err(error(
+                "AUTH <password> called without any password configured for the default user. Are you sure your \
+                 configuration is correct?",
+            ))
+        }
         1 => authenticate(call).map(|()| OK),
         2 => call.bytes().and_then(|_user| authenticate(call)).map(|()| OK),
         _ => Err(SYNTAX),
@@ -58,12 +65,24 @@ pub(super) fn auth(call: &mut Call) -> Result<Reply> {
 /// Takes a password. A node without tokens accepts any, so that clients can get theirs before the nodes do.
 fn authenticate(call: &mut Call) -> Result<()> {
     let password = String::from_utf8_lossy(call.bytes()?);
-    let Some(tokens) = call.server.options.clients.tokens() else { return Ok(()) };
+    let Some(tokens) = call.server.options.clients.tokens() else {
+        warn_of_unchecked_password();
+        return Ok(());
+    };
     // A password that was read from a file may have a byte order mark and a line break.
     let grant = tokens.find(password.trim_start_matches('\u{feff}').trim());
     call.session.grant = Some(grant.ok_or(coded("WRONGPASS", "invalid username-password pair or user is disabled."))?);
     call.session.is_authenticated = true;
     Ok(())
+}
+
+fn warn_of_unchecked_password() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        warn!(
+            "a Redis client sent a password, but this node checks none and admits everybody: set CAUSEWAY_TOKENS_FILE"
+        );
+    });
 }
 
 fn set_name(call: &mut Call) -> Result<()> {
