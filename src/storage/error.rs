@@ -11,7 +11,8 @@ use crate::replica::{InvalidState, Unreadable};
 pub enum StorageError {
     #[error("storage engine: {0}")]
     Engine(String),
-    #[error("op log: {0}")]
+    /// A file can't be read or written. The error names it.
+    #[error("{0}")]
     Log(#[source] io::Error),
     /// The content of a record is not valid.
     #[error("{record} is damaged: {problem}")]
@@ -43,11 +44,11 @@ pub enum OpenError {
     #[error("{path} has format {found}; this version reads up to {newest}: start it with a newer version")]
     NewerFormat { path: PathBuf, found: u32, newest: u32 },
     /// Its format is too old for this version.
-    #[error("{path} has format {found}; this version reads formats from {oldest} on")]
+    #[error("{path} has format {found}; this version reads formats from {oldest} on: start with an empty directory")]
     OldFormat { path: PathBuf, found: u32, oldest: u32 },
     /// It is not empty, and holds no causeway data.
-    #[error("{path} is not empty and holds no causeway data")]
-    Foreign { path: PathBuf },
+    #[error("{path} is not empty and holds no causeway data: move {name} out of it, or choose another directory")]
+    Foreign { path: PathBuf, name: PathBuf },
     /// A backup can't be restored there, because it holds data.
     #[error("{path} holds data already; a backup is restored into an empty directory")]
     NotEmpty { path: PathBuf },
@@ -60,9 +61,9 @@ pub enum OpenError {
          data, and writes that only this node had are lost), or restore a backup"
     )]
     Damaged { path: PathBuf, problem: String },
-    /// Its files can't be read or written.
-    #[error("{path}: {source}")]
-    Io { path: PathBuf, source: io::Error },
+    /// A file can't be read or written. The error names it.
+    #[error("{source}")]
+    Io { source: io::Error },
     #[error("{path}: storage engine: {problem}")]
     Engine { path: PathBuf, problem: String },
 }

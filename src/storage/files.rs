@@ -1,27 +1,125 @@
-//! File operations whose results, with the names of the files, survive a power cut.
+//! File operations whose results, with the names of the files, survive a power cut. Each error names its file and a remedy.
 
-use std::fs::{self, File};
-use std::io::{self, IoSlice, Write};
-use std::path::Path;
+use std::ffi::OsStr;
+use std::fs::{self, DirEntry, File};
+use std::io::{self, ErrorKind, IoSlice, Write};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, AtFlags, CWD};
+use rustix::io::Errno;
+
+/// What file systems, file servers and desktops leave in directories, besides names that begin with a dot.
+const STRAY_NAMES: [&str; 8] = [
+    "lost+found",
+    "@eaDir",
+    "#recycle",
+    "#snapshot",
+    "$RECYCLE.BIN",
+    "System Volume Information",
+    "Thumbs.db",
+    "desktop.ini",
+];
+
+#[derive(Debug, thiserror::Error)]
+#[error("{path}: {error}; {}", remedy(error))]
+struct FileError {
+    path: PathBuf,
+    error: io::Error,
+}
+
+fn remedy(error: &io::Error) -> String {
+    let remedy = match (error.kind(), Errno::from_io_error(error)) {
+        (ErrorKind::PermissionDenied, _) => {
+            let user = rustix::process::geteuid().as_raw();
+            return format!(
+                "let user {user}, who runs this process, read and write it and its directory (chown, chmod)"
+            );
+        }
+        (ErrorKind::ReadOnlyFilesystem, _) => "mount its file system for writing, or choose another data directory",
+        (ErrorKind::StorageFull | ErrorKind::QuotaExceeded, _) => "free space on its file system, or enlarge it",
+        (ErrorKind::FileTooLarge, _) => "raise the limit for the size of files (ulimit -f)",
+        (_, Some(Errno::MFILE | Errno::NFILE)) => "raise the limit for open files (ulimit -n)",
+        (ErrorKind::NotFound, _) => "put it back, and keep other programs from changing the data directory",
+        (ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists, _) => {
+            "move away what is in its place, or choose another data directory"
+        }
+        (ErrorKind::ResourceBusy | ErrorKind::DirectoryNotEmpty, _) => "stop the other program that uses it",
+        (ErrorKind::Unsupported, _) | (_, Some(Errno::NOLCK)) => "move the data directory to a local file system",
+        _ => "check its disk and its mount (dmesg)",
+    };
+    remedy.to_owned()
+}
+
+/// Adds the file and a remedy to an error, unless it has them. The kind stays.
+pub(super) fn named(path: &Path, error: io::Error) -> io::Error {
+    if error.get_ref().is_some_and(|inner| inner.is::<FileError>()) {
+        return error;
+    }
+    io::Error::new(error.kind(), FileError { path: path.to_owned(), error })
+}
+
+pub(super) trait FileResult<T> {
+    /// See [`named`].
+    fn at(self, path: &Path) -> io::Result<T>;
+}
+
+impl<T, E: Into<io::Error>> FileResult<T> for Result<T, E> {
+    fn at(self, path: &Path) -> io::Result<T> {
+        self.map_err(|error| named(path, error.into()))
+    }
+}
+
+/// Whether a name is one that other programs leave in directories.
+pub(super) fn is_stray(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".") || STRAY_NAMES.iter().any(|stray| name == *stray)
+}
+
+/// Returns all entries of a directory; none if it does not exist.
+pub(super) fn all_entries(path: &Path) -> io::Result<Vec<DirEntry>> {
+    match fs::read_dir(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries.and_then(Iterator::collect).at(path),
+    }
+}
+
+/// Like [`all_entries`], without the [strays](is_stray).
+pub(super) fn entries(path: &Path) -> io::Result<Vec<DirEntry>> {
+    let mut entries = all_entries(path)?;
+    entries.retain(|entry| !is_stray(&entry.file_name()));
+    Ok(entries)
+}
+
+/// Checks that this process may list a directory and create files in it, if it exists.
+pub(super) fn check_writable(path: &Path) -> io::Result<()> {
+    let wanted = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+    match rustix::fs::accessat(CWD, path, wanted, AtFlags::EACCESS) {
+        refused @ Err(Errno::ACCESS | Errno::ROFS) => refused.at(path),
+        _ => Ok(()),
+    }
+}
 
 /// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open
 /// for reading and writing.
 pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u8]) -> io::Result<File> {
     let unfinished = directory.join(unfinished);
-    let mut file = File::options().create(true).truncate(true).read(true).write(true).open(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&unfinished, path)?;
+    let mut file = create_empty(&unfinished)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).at(&unfinished)?;
+    fs::rename(&unfinished, path).at(path)?;
     sync_dir(directory)?;
     Ok(file)
 }
 
-/// Writes several buffers one after the other, from `offset` on. Does not sync them.
+/// Creates or empties a file, and returns it open for reading and writing.
+pub(super) fn create_empty(path: &Path) -> io::Result<File> {
+    File::options().create(true).truncate(true).read(true).write(true).open(path).at(path)
+}
+
+/// Writes several buffers one after the other, from `offset` on. Does not sync them. The caller names the file in an error.
 pub(super) fn write_all_at(file: &File, mut parts: &mut [IoSlice], mut offset: u64) -> io::Result<()> {
     while !parts.is_empty() {
         let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
         if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
+            return Err(ErrorKind::WriteZero.into());
         }
         IoSlice::advance_slices(&mut parts, written);
         offset += written as u64;
@@ -29,35 +127,43 @@ pub(super) fn write_all_at(file: &File, mut parts: &mut [IoSlice], mut offset: u
     Ok(())
 }
 
-/// Removes a directory with everything in it, if it exists.
+/// Removes a directory with everything in it, if it exists. A stray that can't be removed stays, with the directories above it.
 pub(super) fn remove_dir(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+    if fs::remove_dir_all(path).is_ok() {
+        return Ok(());
+    }
+    // That error does not name its file.
+    for entry in entries(path)? {
+        let inside = entry.path();
+        if entry.file_type().at(&inside)?.is_dir() { remove_dir(&inside)? } else { remove_file(&inside)? }
+    }
+    match fs::remove_dir(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty) => Ok(()),
+        other => other.at(path),
     }
 }
 
 /// Removes a file, if it exists.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        other => other.at(path),
     }
 }
 
 /// Makes the file names in a directory durable.
 pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    File::open(path).and_then(|directory| directory.sync_all()).at(path)
 }
 
 /// Makes everything in a directory durable: names and contents.
 pub(super) fn sync_all(path: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            sync_all(&entry.path())?;
+    for entry in entries(path)? {
+        let inside = entry.path();
+        if entry.file_type().at(&inside)?.is_dir() {
+            sync_all(&inside)?;
         } else {
-            File::open(entry.path())?.sync_all()?;
+            File::open(&inside).and_then(|file| file.sync_all()).at(&inside)?;
         }
     }
     sync_dir(path)

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
-use super::directory::POINTER_FORMAT;
 use super::engine::CommitChanges;
 use super::generation::{FileRemover, KeyStore};
 use super::indexes::IndexChanges;
@@ -52,7 +51,7 @@ impl CommitState {
         let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off
-            && engine.directory.allow_out_of_line(POINTER_FORMAT)
+            && engine.directory.allow_pointers()
             && engine.files.link(&durable);
         let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };
         // Readers don't see the changes before the next snapshot is published.

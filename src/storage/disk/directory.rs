@@ -1,17 +1,17 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use super::STORE;
+use super::{STORE, hard_links};
 use crate::format::FormatError;
 use crate::format::identity::{self, StoredIdentity};
-use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, StoredVersions, files};
+use crate::storage::files::{self, FileResult};
+use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, StoredVersions};
 use crate::types::MinProtocol;
 
 /// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
@@ -38,15 +38,15 @@ const LOCK: &str = "lock";
 /// The subdirectory in which a backup is restored.
 pub(super) const RESTORING: &str = "causeway-restoring";
 
-/// Names that an unused directory may have: from a start that was interrupted before it wrote the identity, or from
-/// file systems, at the root of a volume.
-const IGNORED_NAMES: [&str; 3] = [LOCK, UNFINISHED_IDENTITY, "lost+found"];
+/// What a start leaves if it is interrupted before it wrote the identity.
+const IGNORED_NAMES: [&str; 2] = [LOCK, UNFINISHED_IDENTITY];
 
 /// A directory that this process has locked.
 pub(super) struct LockedDirectory {
     path: PathBuf,
     /// The content of the identity file.
     identity: Mutex<StoredIdentity>,
+    has_hard_links: OnceLock<bool>,
     /// Holds the lock while it is open.
     _lock: File,
 }
@@ -64,7 +64,12 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         }
         None => begin(path, identity).map_err(|error| io_error(path, error))?,
     };
-    Ok(LockedDirectory { path: path.to_owned(), identity: Mutex::new(stored), _lock: lock })
+    Ok(LockedDirectory {
+        path: path.to_owned(),
+        identity: Mutex::new(stored),
+        has_hard_links: OnceLock::new(),
+        _lock: lock,
+    })
 }
 
 /// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished
@@ -132,6 +137,12 @@ impl LockedDirectory {
         (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()
     }
 
+    /// Whether records may point into files of the log. The first call tests the file system.
+    pub(super) fn allow_pointers(&self) -> bool {
+        *self.has_hard_links.get_or_init(|| hard_links::are_coherent(&self.path.join(STORE)))
+            && self.allow_out_of_line(POINTER_FORMAT)
+    }
+
     pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
         self.update(|identity| identity.peer_versions = peers)
     }
@@ -166,12 +177,14 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return check_empty(path).map(|()| None);
         }
-        Err(error) => return Err(io_error(path, error)),
+        Err(error) => return Err(io_error(&path.join(IDENTITY), error)),
     };
     let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: NEWEST_FORMAT };
     let stored = identity::decode(&bytes).map_err(|error| match error {
         FormatError::Version { found, .. } => newer(found.into()),
-        other => OpenError::Damaged { path: path.to_owned(), problem: other.to_string() },
+        other => {
+            OpenError::Damaged { path: path.to_owned(), problem: format!("{}: {other}", path.join(IDENTITY).display()) }
+        }
     })?;
     let format = stored.format;
     if format > NEWEST_FORMAT {
@@ -189,36 +202,28 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>
 
 /// Checks that a directory without an identity is unused.
 fn check_empty(path: &Path) -> Result<(), OpenError> {
-    let names = match fs::read_dir(path) {
-        Ok(entries) => entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => Err(error),
-    };
-    let names = names.map_err(|error| io_error(path, error))?;
-    let path = path.to_owned();
-    let has = |wanted: &str| names.iter().any(|name| name == wanted);
-    let has_others = |known: &[&str]| {
-        let is_known = |name: &&OsString| known.iter().chain(&IGNORED_NAMES).any(|known| **name == **known);
-        names.iter().any(|name| !is_known(&name))
-    };
-    if has(IDENTITY) {
-        Err(OpenError::NotEmpty { path })
-    } else if has(RESTORING) && !has_others(&[RESTORING, STORE]) {
-        Err(OpenError::Restoring { path })
-    } else if has_others(&[]) {
-        Err(OpenError::Foreign { path })
-    } else {
-        Ok(())
+    let entries = files::entries(path).map_err(|error| io_error(path, error))?;
+    let names: BTreeSet<_> = entries.iter().map(|entry| entry.file_name()).collect();
+    let (path, has) = (path.to_owned(), |wanted: &str| names.iter().any(|name| name == wanted));
+    let restored: &[&str] = if has(RESTORING) { &[RESTORING, STORE] } else { &[] };
+    let foreign = names.iter().find(|name| !restored.iter().chain(&IGNORED_NAMES).any(|known| name == known));
+    match foreign {
+        _ if has(IDENTITY) => Err(OpenError::NotEmpty { path }),
+        Some(name) => Err(OpenError::Foreign { path, name: name.into() }),
+        None if has(RESTORING) => Err(OpenError::Restoring { path }),
+        None => Ok(()),
     }
 }
 
 fn lock(path: &Path) -> Result<File, OpenError> {
-    let open = File::options().create(true).truncate(false).write(true).open(path.join(LOCK));
-    let file = open.map_err(|error| io_error(path, error))?;
+    files::check_writable(path).map_err(|error| io_error(path, error))?;
+    let lock = path.join(LOCK);
+    let open = File::options().create(true).truncate(false).write(true).open(&lock);
+    let file = open.map_err(|error| io_error(&lock, error))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse { path: path.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(io_error(path, error)),
+        Err(TryLockError::Error(error)) => Err(io_error(&lock, error)),
     }
 }
 
@@ -252,20 +257,19 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     create_dir_durably(parent)?;
     match fs::create_dir(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error).at(path),
         _ => files::sync_dir(parent),
     }
 }
 
-/// The disk space that the files in a directory take. A file with several names counts once.
+/// The disk space that the store in a directory takes. A file with several names counts once.
 pub(super) fn bytes(path: &Path) -> io::Result<u64> {
-    bytes_without(path, &mut BTreeSet::new())
+    bytes_without(&path.join(STORE), &mut BTreeSet::new())
 }
 
 fn bytes_without(path: &Path, counted: &mut BTreeSet<u64>) -> io::Result<u64> {
     let mut total = 0;
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
+    for entry in files::entries(path)? {
         // The engine may remove files meanwhile.
         let inside = entry.metadata().and_then(|metadata| match metadata {
             _ if metadata.is_dir() => bytes_without(&entry.path(), counted),
@@ -274,7 +278,7 @@ fn bytes_without(path: &Path, counted: &mut BTreeSet<u64>) -> io::Result<u64> {
         });
         total += match inside {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            other => other?,
+            other => other.at(&entry.path())?,
         };
     }
     Ok(total)
@@ -285,13 +289,14 @@ const BLOCK_BYTES: u64 = 512;
 
 /// The size and free space of the file system that holds a directory.
 pub(super) fn space(path: &Path) -> io::Result<DiskSpace> {
-    let found = rustix::fs::statvfs(path)?;
+    let found = rustix::fs::statvfs(path).at(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
     Ok(DiskSpace { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
 }
 
-pub(super) fn io_error(path: &Path, source: io::Error) -> OpenError {
-    OpenError::Io { path: path.to_owned(), source }
+/// `path` is named if the error names no file itself.
+pub(super) fn io_error(path: &Path, error: io::Error) -> OpenError {
+    OpenError::Io { source: files::named(path, error) }
 }
 
 /// Converts an error of a store into one of opening it.
@@ -299,7 +304,7 @@ pub(super) fn unusable(path: &Path, error: StorageError) -> OpenError {
     let path = path.to_owned();
     match error {
         StorageError::Engine(problem) | StorageError::Unfit(problem) => OpenError::Engine { path, problem },
-        StorageError::Log(source) => OpenError::Io { path, source },
+        StorageError::Log(error) => io_error(&path, error),
         damaged @ StorageError::Damaged { .. } => OpenError::Damaged { path, problem: damaged.to_string() },
     }
 }

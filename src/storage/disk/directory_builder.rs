@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use super::directory::{self, IDENTITY, RESTORING};
 use super::{DiskStorage, STORE};
 use crate::replica::Checkpoint;
-use crate::storage::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity, files};
+use crate::storage::files::{self, FileResult};
+use crate::storage::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 use crate::types::{Address, Siblings};
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
@@ -75,10 +76,11 @@ impl DirectoryBuilder {
     fn put_in_place(&self) -> io::Result<()> {
         let made = self.path.join(RESTORING);
         files::sync_all(&made)?;
-        fs::rename(made.join(STORE), self.path.join(STORE))?;
-        files::sync_dir(&self.path)?;
-        fs::rename(made.join(IDENTITY), self.path.join(IDENTITY))?;
-        files::sync_dir(&self.path)
+        for name in [STORE, IDENTITY] {
+            fs::rename(made.join(name), self.path.join(name)).at(&self.path.join(name))?;
+            files::sync_dir(&self.path)?;
+        }
+        Ok(())
     }
 }
 

@@ -4,7 +4,6 @@
 //! Promises: the files of a generation that the log does not name are removed after its last reader. If the process is
 //! killed before that, the next start removes them.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +17,10 @@ use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;
 use super::indexes::StaleRemovals;
+use super::strays::HiddenStrays;
+use crate::storage::StorageError;
 use crate::storage::damage::{DamageCount, DamageTracker};
-use crate::storage::{StorageError, files};
+use crate::storage::files::{self, FileResult};
 
 /// The directory of the first generation.
 pub(super) const KEYS: &str = "keys";
@@ -60,7 +61,7 @@ impl Generations {
     /// Opens the generation that the log names. Creates it if it is the first and does not exist.
     pub(super) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
-        if number > 0 && !path.try_exists().map_err(StorageError::Log)? {
+        if number > 0 && !path.try_exists().at(&path).map_err(StorageError::Log)? {
             return Err(StorageError::damaged("the store", format!("{} is missing", path.display())));
         }
         self.generation(number, path, true)
@@ -76,18 +77,17 @@ impl Generations {
     }
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
+        let _hidden = HiddenStrays::hide(&path).map_err(StorageError::Log)?;
         let engine =
             Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })
     }
 
     pub(super) fn remove_others(&self, number: u64) -> io::Result<()> {
-        let stays = path(&self.store, number);
-        for entry in fs::read_dir(&self.store)? {
-            let entry = entry?;
-            let is_generation = entry.file_name().to_str().is_some_and(|name| name.split('.').next() == Some(KEYS));
-            if is_generation && entry.path() != stays {
-                files::remove_dir(&entry.path())?;
+        for found in files::entries(&self.store)?.iter().map(|entry| entry.path()) {
+            let other = found.extension().and_then(|number| number.to_str()?.parse().ok()).unwrap_or(0);
+            if other != number && found == path(&self.store, other) {
+                files::remove_dir(&found)?;
             }
         }
         Ok(())

@@ -21,6 +21,7 @@ mod elements;
 mod empty_ranges;
 mod engine;
 mod generation;
+mod hard_links;
 mod hot_keys;
 mod indexes;
 mod out_of_line;
@@ -31,6 +32,7 @@ mod recovery;
 mod replayed;
 mod snapshot;
 mod state_transfer;
+mod strays;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -56,7 +58,7 @@ use self::reclaim::Reclaimer;
 use self::snapshot::DiskSnapshot;
 use self::state_transfer::SharedParts;
 use super::damage::{Damage, DamageCount, DamageTracker};
-use super::files;
+use super::files::{self, FileResult};
 use super::oplog;
 use super::{
     BatchLimit, CommitBatch, DiskSpace, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError, PeerState,
@@ -139,7 +141,7 @@ impl DiskStorage {
         let claimed = Arc::new(directory::claim(path, identity)?);
         let log_id = claimed.log_id();
         let store = path.join(STORE);
-        if !store.try_exists().map_err(|error| directory::io_error(path, error))? {
+        if !store.try_exists().map_err(|error| directory::io_error(&store, error))? {
             claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
             create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
             tracing::info!("there was no data yet: this node begins with an empty store");
@@ -147,6 +149,7 @@ impl DiskStorage {
         let (remover, found) = (Arc::new(FileRemover::default()), DamageCount::default());
         let generations = Generations { store: store.clone(), directory: claimed.clone(), options, remover, found };
         let open = || {
+            files::check_writable(&store).map_err(StorageError::Log)?;
             let (appender, log) =
                 oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
@@ -273,7 +276,7 @@ impl DiskStorage {
     }
 
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        directory::bytes(&self.path).map_err(|error| StorageError::Engine(error.to_string()))
+        directory::bytes(&self.path).map_err(StorageError::Log)
     }
 
     /// Locks out commits. Fails if an earlier commit failed.
@@ -300,14 +303,14 @@ fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> 
     let unfinished = path.join(UNFINISHED_STORE);
     let create = || {
         files::remove_dir(&unfinished)?;
-        fs::create_dir_all(unfinished.join(LOG))?;
+        fs::create_dir_all(unfinished.join(LOG)).at(&unfinished)?;
         oplog::create(&unfinished.join(LOG))
     };
     create().map_err(StorageError::Log)?;
     drop(Engine::open(&unfinished.join(generation::KEYS), claimed.clone(), options, DamageTracker::default())?);
     let name = || {
         files::sync_all(&unfinished)?;
-        fs::rename(&unfinished, path.join(STORE))?;
+        fs::rename(&unfinished, path.join(STORE)).at(&path.join(STORE))?;
         files::sync_dir(path)
     };
     name().map_err(StorageError::Log)
@@ -366,7 +369,7 @@ impl Storage for DiskStorage {
     }
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
-        directory::space(&self.path).map_err(|error| StorageError::Engine(error.to_string()))
+        directory::space(&self.path).map_err(StorageError::Log)
     }
 }
 

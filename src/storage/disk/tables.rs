@@ -5,6 +5,7 @@
 //! lists the tables (XXH3, 16), and a zero. The last 38 bytes of a table begin with `SFA!`, two bytes, a checksum (16)
 //! and the offset of its table of contents (8). That begins with 4 bytes and the number of its entries (4).
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -13,30 +14,38 @@ use std::path::Path;
 use lsm_tree::checksum::ChecksummedWriter;
 
 use crate::storage::StorageError;
+use crate::storage::files::{self, FileResult};
 
+pub(super) const TABLES: &str = "tables";
 const CURRENT_BYTES: usize = 25;
 const TRAILER_BYTES: usize = 38;
 const TRAILER: &[u8] = b"SFA!";
 
 /// Checks what the engine would not notice itself when it opens the directory.
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
-    let current = path.join("current");
+    let (current, tables) = (path.join("current"), path.join(TABLES));
+    // The engine's own errors name no file.
+    [path, &tables, &path.join("large")].into_iter().try_for_each(files::check_writable).map_err(StorageError::Log)?;
     let found = match fs::read(&current) {
         // The tree does not exist yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        other => other.map_err(StorageError::Log)?,
+        other => other.at(&current).map_err(StorageError::Log)?,
     };
     if !fits_version(path, &found).map_err(StorageError::Log)? {
         return Err(StorageError::damaged(current.display(), "it does not match the file that it names"));
     }
-    let tables = path.join("tables");
-    for table in fs::read_dir(&tables).into_iter().flatten() {
-        let table = table.map_err(StorageError::Log)?.path();
-        if !has_contents(&table).map_err(StorageError::Log)? {
+    let entries = files::entries(&tables).map_err(StorageError::Log)?;
+    for table in entries.iter().filter(|entry| is_number(&entry.file_name())).map(|entry| entry.path()) {
+        if !has_contents(&table).at(&table).map_err(StorageError::Log)? {
             return Err(StorageError::damaged(table.display(), "its table of contents is too long"));
         }
     }
     Ok(())
+}
+
+/// Whether a name is a number, as that of a table is.
+pub(super) fn is_number(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| name.parse::<u64>().is_ok())
 }
 
 /// Whether `current` fits the version file that it names.
@@ -45,7 +54,8 @@ fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");
     let (expected, kind) = rest.split_first_chunk::<16>().expect("the length was checked");
     let number = u64::from_le_bytes(*number);
-    let version = match fs::read(path.join(format!("v{number}"))) {
+    let path = path.join(format!("v{number}"));
+    let version = match fs::read(&path).at(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         other => other?,
     };

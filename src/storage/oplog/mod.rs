@@ -43,7 +43,8 @@ use self::record::LogRecord;
 use self::segment::{RecordStep, Segment};
 use self::tail::LogTail;
 use super::damage::DamageCount;
-use super::{LogSize, StorageError, StoredOp, files};
+use super::files::{self, FileResult};
+use super::{LogSize, StorageError, StoredOp};
 use crate::causality::{Dot, Hlc, VersionVector};
 use crate::format::FormatError;
 use crate::format::base::Base;
@@ -295,7 +296,7 @@ impl Appender {
         }
         parts.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
-        self.write(&mut parts, start).map_err(StorageError::Log)?;
+        self.write(&mut parts, start).at(&self.segment.path).map_err(StorageError::Log)?;
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
@@ -350,7 +351,7 @@ impl Appender {
     }
 
     fn begin_segment(&mut self, first: u64, base: Option<Base>) -> Result<(), StorageError> {
-        self.close().map_err(StorageError::Log)?;
+        self.close().at(&self.segment.path).map_err(StorageError::Log)?;
         let segment = Segment::create(&self.directory, first, base).map_err(StorageError::Log)?;
         (self.end, self.preallocated) = (segment.start, segment.start);
         self.segment = Arc::new(segment);

@@ -16,6 +16,7 @@ use super::{Appender, Committed, CommittedSegment, OpLog, broken, unreadable};
 use crate::format;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageCount;
+use crate::storage::files::{self, FileResult};
 
 /// Opens a log whose segments get about `segment_bytes`, and keeps about `tail_bytes` of its newest ops in memory.
 /// After an error, the log has the same ops as before.
@@ -25,8 +26,11 @@ pub(in crate::storage) fn open(
     tail_bytes: usize,
     found: DamageCount,
 ) -> Result<(Appender, Arc<OpLog>), StorageError> {
+    files::check_writable(directory).map_err(StorageError::Log)?;
     let mut closed = open_segments(directory)?;
-    let last = closed.pop().ok_or_else(|| StorageError::damaged("the op log", "it has no files"))?;
+    let last = closed
+        .pop()
+        .ok_or_else(|| StorageError::damaged("the op log", format!("{} has no files", directory.display())))?;
     let mut segments = BTreeMap::new();
     let mut index = LogIndex::default();
     let mut next = None;
@@ -45,7 +49,7 @@ pub(in crate::storage) fn open(
     begin(&segment, next, &mut index)?;
     let (SegmentScan { begin, end, next, index: of_segment, .. }, rest) = scan_last(&segment)?;
     index.extend(of_segment)?;
-    let preallocated = settle(&segment, begin, end, &rest).map_err(StorageError::Log)?;
+    let preallocated = settle(&segment, begin, end, &rest).at(&segment.path).map_err(StorageError::Log)?;
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
     let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
@@ -55,7 +59,7 @@ pub(in crate::storage) fn open(
 }
 
 pub(super) fn open_segment(path: &Path, first: u64) -> Result<Segment, StorageError> {
-    let segment = Segment::open(path, first).map_err(StorageError::Log)?;
+    let segment = Segment::open(path, first).at(path).map_err(StorageError::Log)?;
     segment.ok_or_else(|| StorageError::damaged("the op log", format!("{} is not a valid segment", path.display())))
 }
 
@@ -68,7 +72,8 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     // Without a base, the state before a segment is unknown, unless it is the very first.
     if segments.first().is_some_and(|segment| segment.base.is_none() && segment.first > 1) {
         let based = segments.iter().position(|segment| segment.base.is_some());
-        let based = based.ok_or_else(|| StorageError::damaged("the op log", "its beginning is missing"))?;
+        let problem = format!("its beginning is missing before {}", segments[0].path.display());
+        let based = based.ok_or_else(|| StorageError::damaged("the op log", problem))?;
         for segment in segments.drain(..based) {
             segment.delete().map_err(StorageError::Log)?;
         }
@@ -84,7 +89,7 @@ fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Resu
     }
     match expected {
         Some(expected) if first != expected && (first < expected || leaped.is_none()) => {
-            let problem = format!("position {expected} is missing: the next file begins at {first}");
+            let problem = format!("position {expected} is missing: the next file is {}", segment.path.display());
             Err(StorageError::damaged("the op log", problem))
         }
         _ => Ok(()),

@@ -1,6 +1,6 @@
 //! Segments: the files of the op log, each named by the position of its first op.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::record::{self, LogRecord};
 use crate::format::base::{self, Base};
-use crate::storage::files;
+use crate::storage::files::{self, FileResult};
 
 /// The start of a segment with a base.
 const MAGIC: &[u8; 16] = b"causeway oplog 2";
@@ -77,7 +77,7 @@ impl Segment {
     }
 
     pub(super) fn file_bytes(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        Ok(self.file.metadata().at(&self.path)?.len())
     }
 
     /// Deletes its files, durably.
@@ -103,7 +103,7 @@ impl Segment {
 
     pub(super) fn read(&self, offset: u64, end: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; end.saturating_sub(offset) as usize];
-        self.file.read_exact_at(&mut bytes, offset)?;
+        self.file.read_exact_at(&mut bytes, offset).at(&self.path)?;
         Ok(bytes)
     }
 
@@ -115,8 +115,7 @@ impl Segment {
 /// The segments in a directory with the positions of their first ops, in order.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
+    for path in files::entries(directory)?.iter().map(|entry| entry.path()) {
         let name = path.file_name().and_then(|name| name.to_str()).and_then(|name| name.split_once('.'));
         let first = name.filter(|(_, ending)| *ending == ENDING).and_then(|(number, _)| number.parse().ok());
         found.extend(first.map(|first| (first, path)));
@@ -230,7 +229,7 @@ impl RecordWalk {
         let bytes = self.read_bytes.max(wanted).min(usize::try_from(rest).unwrap_or(usize::MAX));
         self.read_bytes = (self.read_bytes * 2).min(MAX_READ_BYTES);
         self.buffer.resize(bytes.max(have), 0);
-        self.segment.file.read_exact_at(&mut self.buffer[have..], self.start + have as u64)?;
+        self.segment.file.read_exact_at(&mut self.buffer[have..], self.start + have as u64).at(&self.segment.path)?;
         Ok(true)
     }
 }

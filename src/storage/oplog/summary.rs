@@ -8,6 +8,7 @@ use super::index::{Anchor, LogIndex, LogPlace, OriginIndex};
 use super::segment::Segment;
 use crate::causality::{Incarnation, NodeId, Origin};
 use crate::format::frame;
+use crate::storage::files::FileResult;
 
 /// Version 1 had anchors without positions.
 const VERSION: u8 = 2;
@@ -25,14 +26,15 @@ pub(super) struct SegmentSummary {
 
 /// Writes a summary without a sync: [`read`] recognizes what a power cut left incomplete.
 pub(super) fn write(segment: &Segment, end: u64, last: u64, index: LogIndex) -> io::Result<()> {
-    fs::write(segment.summary_path(), encode(segment, &SegmentSummary { end, last, index }))
+    let path = segment.summary_path();
+    fs::write(&path, encode(segment, &SegmentSummary { end, last, index })).at(&path)
 }
 
 /// Reads a summary; `None` if there is none that fits the segment as it is.
 pub(super) fn read(segment: &Segment) -> io::Result<Option<SegmentSummary>> {
     let bytes = match fs::read(segment.summary_path()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other?,
+        other => other.at(&segment.summary_path())?,
     };
     let summary = decode(segment, &bytes);
     let length = segment.file_bytes()?;

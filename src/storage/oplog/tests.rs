@@ -391,7 +391,7 @@ fn files_without_bases_are_trimmed_as_one_section() {
     // Without the other files, the state before this one is unknown.
     Segment::create(subject.directory.path(), 7, None).unwrap();
     let error = open(subject.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err();
-    assert_eq!(error.to_string(), "the op log is damaged: its beginning is missing");
+    assert!(error.to_string().starts_with("the op log is damaged: its beginning is missing before /"), "{error}");
 }
 
 #[test]

@@ -8,5 +8,6 @@
 mod calls;
 mod damage;
 mod disk;
+mod file_systems;
 mod full;
 mod room;

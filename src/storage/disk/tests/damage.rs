@@ -169,11 +169,11 @@ fn a_log_that_begins_too_late_is_noticed() {
 #[test]
 fn missing_or_empty_log_file_is_detected() {
     let problem = problem_after(|directory| fs::remove_file(&files(directory)[1]).unwrap());
-    assert_eq!(problem, "the op log is damaged: position 2 is missing: the next file begins at 3");
+    assert!(problem.contains("position 2 is missing: the next file is /") && problem.ends_with("03.ops"), "{problem}");
     let problem = problem_after(|directory| fs::write(&files(directory)[1], "").unwrap());
     assert!(problem.contains("00000000000000000002.ops is not a valid segment"), "{problem}");
     let problem = problem_after(|directory| files(directory).iter().for_each(|file| fs::remove_file(file).unwrap()));
-    assert_eq!(problem, "the op log is damaged: it has no files");
+    assert!(problem.ends_with("/store/log has no files"), "{problem}");
 }
 
 /// An older copy of the keys loses nothing: the log has the later ops.
