@@ -28,10 +28,20 @@ const SILENCE_MS: u64 = 5_000;
 pub enum CatchUp {
     /// A peer has neither answered nor failed yet, or is sending ops that this node missed.
     UnderWay,
-    /// No peer answers, or a peer answers but does not send what this node missed. The node serves what it has.
+    /// A peer answers, but does not send what this node missed: it can't reach this node, or does not list it. The node
+    /// serves what it has.
+    Stalled,
+    /// No peer answers, and the node has caught up with none. It serves what it has.
     CutOff,
     /// The node has caught up with a peer, and with all others that answer. Or it has no peers.
     Done,
+}
+
+impl CatchUp {
+    /// Whether the node may lack older ops of a peer that it reaches.
+    pub fn is_behind(self) -> bool {
+        matches!(self, Self::UnderWay | Self::Stalled)
+    }
 }
 
 /// What is known of one peer since the start.
@@ -113,7 +123,8 @@ impl CatchUpTracker {
         if self.state.send_if_modified(|before| std::mem::replace(before, state) != state) {
             match state {
                 CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
-                CatchUp::CutOff => tracing::info!("this node can't catch up with its peers: it serves what it has"),
+                CatchUp::Stalled => tracing::warn!("this node can't catch up: a peer answers, but sends nothing"),
+                CatchUp::CutOff => tracing::info!("this node can't catch up: no peer answers"),
                 CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
             }
         }
@@ -132,7 +143,11 @@ impl CatchUpTracker {
                 PeerTarget::Reached => has_reached_one = true,
             }
         }
-        if has_reached_one && !lacks_of_answering { CatchUp::Done } else { CatchUp::CutOff }
+        match (lacks_of_answering, has_reached_one) {
+            (true, _) => CatchUp::Stalled,
+            (false, true) => CatchUp::Done,
+            (false, false) => CatchUp::CutOff,
+        }
     }
 }
 
@@ -141,10 +156,9 @@ impl NodeHandle {
         *self.shared.catch_up.borrow()
     }
 
-    /// Whether reads may lack older writes that are on their way: after the start, or during any state transfer to this
-    /// node.
+    /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
     pub fn expects_older_writes(&self) -> bool {
-        self.catch_up() == CatchUp::UnderWay || self.is_receiving_state()
+        self.catch_up().is_behind() || self.is_receiving_state()
     }
 
     /// Waits while the node is catching up, but only during the first 2 s after its start.

@@ -5,7 +5,7 @@ use super::{CatchUp, NodeHandle};
 /// If several states apply, a node is in the last of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
-    /// The node accepts writes, and has caught up or is cut off.
+    /// The node accepts writes, and has caught up or can't.
     Serving,
     /// The node accepts writes, but may lack writes from before its start.
     CatchingUp,

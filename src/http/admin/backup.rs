@@ -102,14 +102,11 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 /// Refuses a backup that would look complete although it lacks the cluster's data.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.wait_for_catch_up().await;
-    let (catch_up, view) = (node.catch_up(), node.view());
-    let why = match catch_up {
+    let why = match node.catch_up() {
         _ if node.is_receiving_state() => "this node is receiving a state transfer",
         CatchUp::UnderWay => "this node may still lack writes from before its start",
-        CatchUp::CutOff if view.links.iter().any(|link| link.away_since.is_none()) => {
-            "this node lacks writes of a peer that does not send them"
-        }
-        CatchUp::CutOff if view.totals.keys == 0 => "this node is empty, and reaches none of its peers",
+        CatchUp::Stalled => "this node lacks writes of a peer that does not send them",
+        CatchUp::CutOff if node.view().totals.keys == 0 => "this node is empty, and reaches none of its peers",
         CatchUp::CutOff | CatchUp::Done => return Ok(()),
     };
     Err(Problem::new(Kind::CatchingUp, format!("{why}: take the backup later, or from another node")))

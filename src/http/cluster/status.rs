@@ -16,7 +16,7 @@ use crate::http::common::problem::{self, Problem};
 use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, time, vector};
-use crate::node::{CatchUp, NodeHandle};
+use crate::node::NodeHandle;
 use crate::replica::{LinkId, Protocol, View};
 
 /// How many incarnations of each node `ancestry` shows.
@@ -64,7 +64,7 @@ struct StatusView {
     /// `serving`, `catching-up`, `draining` or `read-only`; of several, the last. Only a serving node passes
     /// `/readyz/strict`.
     state: &'static str,
-    /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it is cut off.
+    /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it reaches none.
     caught_up: bool,
     /// Whether a commit failed. The node then refuses writes until it is restarted.
     read_only: bool,
@@ -256,7 +256,7 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
     // Read first, so that a node that has caught up shows what it got.
-    let (state, caught_up) = (node.service_state().name(), node.catch_up() != CatchUp::UnderWay);
+    let (state, caught_up) = (node.service_state().name(), !node.catch_up().is_behind());
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);

@@ -1,4 +1,4 @@
-use super::CatchUp::{CutOff, Done, UnderWay};
+use super::CatchUp::{CutOff, Done, Stalled, UnderWay};
 use super::*;
 use crate::causality::{Incarnation, Origin, VersionVector, WallMs};
 use crate::replica::Protocol;
@@ -93,6 +93,6 @@ fn peer_is_awaited_as_long_as_it_pushes() {
 fn peer_that_answers_but_does_not_push_is_awaited_again_when_it_does() {
     let mut node = TrackedNode::new();
     assert_eq!([node.answer(1, 1, 10), node.answer(2, 1, 0)], [UnderWay; 2]);
-    assert_eq!([node.pass(SILENCE_MS), node.answer(1, 1, 10)], [CutOff; 2]);
+    assert_eq!([node.pass(SILENCE_MS), node.answer(1, 1, 10)], [Stalled; 2]);
     assert_eq!([node.push(1, 1), node.push(1, 10)], [UnderWay, Done]);
 }
