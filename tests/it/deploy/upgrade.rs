@@ -6,6 +6,7 @@
 
 mod extended;
 mod kinds;
+mod unheard;
 
 use std::collections::BTreeMap;
 use std::fs;

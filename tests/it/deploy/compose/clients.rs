@@ -35,9 +35,6 @@ async fn keeps_every_item(cluster: &Cluster, program: &[&str]) {
         command.args(&program[1..]).args(arguments);
         String::from_utf8(tokio::task::block_in_place(|| succeed(&mut command)).stdout).unwrap().trim().to_owned()
     };
-    // A node refuses counters until it has heard a peer. It has heard one when this write is everywhere.
-    cart(&["remove", "tea", &here]);
-    cluster.until_equal().await;
     cart(&["add", "tea", &here, &there, &far]);
     assert_eq!(cart(&["add", "milk", &here]), "milk, tea");
     cluster.until_equal().await;
