@@ -57,7 +57,7 @@ async fn items(node: &str, prefix: &str) -> Vec<Item> {
 #[tokio::test]
 async fn logout_survives_renewals_and_spares_other_sessions() {
     assert!(include_str!("../../examples/session_store.rs").lines().count() <= 40);
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     let pages = async |cookie: &str, nodes: &[&str]| run_at("session_store", &["page", cookie], nodes).await;
     let users = ["ada", "grace", "alan"];
@@ -97,7 +97,7 @@ async fn logout_survives_renewals_and_spares_other_sessions() {
 
 #[tokio::test]
 async fn a_cart_survives_a_partition() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     let cart = async |arguments: &[&str]| run("shopping_cart", arguments).await;
     assert_eq!(cart(&["show", here]).await, "nothing");
@@ -118,7 +118,7 @@ async fn a_cart_survives_a_partition() {
 
 #[tokio::test]
 async fn presence_expires_and_a_report_wins_against_leaving() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     let presence = async |arguments: &[&str]| run("presence", arguments).await;
     assert_eq!(presence(&["who", far]).await, "nobody");
@@ -139,7 +139,7 @@ async fn presence_expires_and_a_report_wins_against_leaving() {
 
 #[tokio::test]
 async fn rate_limit_holds_per_side_and_counts_merge() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     // The window is nine years long, so that it does not end during the test.
     let requests = async |nodes: &[&str]| run_at("rate_limit", &["ada", "5", "290000000"], nodes).await;
@@ -158,7 +158,7 @@ async fn rate_limit_holds_per_side_and_counts_merge() {
 
 #[tokio::test]
 async fn the_stock_counts_the_sales_of_both_sides() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     assert_eq!(run("stock", &["receive", "tea", "2", far]).await, "2");
     cluster.until_equal().await;

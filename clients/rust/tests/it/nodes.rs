@@ -178,16 +178,6 @@ impl Cluster {
         Self { nodes, links, _directory: directory }
     }
 
-    /// Starts a cluster and waits until every node accepts bytes, expiries and counters. A node refuses them until it
-    /// has heard a peer.
-    pub(crate) async fn connected() -> Self {
-        let cluster = Self::start().await;
-        let mut session = cluster.client().session();
-        until("a node accepts a counter", async || session.add("connected", 1).await.ok()).await;
-        cluster.until_equal().await;
-        cluster
-    }
-
     pub(crate) fn urls(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.url.clone()).collect()
     }

@@ -32,7 +32,7 @@ fn readme_code_matches_this_file() {
 
 #[tokio::test]
 async fn readme_code_runs() -> Result<(), Box<dyn StdError>> {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let client = Client::new(cluster.urls())?;
     let mut session = client.session();
     session.write(Values::new().set("greeting", "hello").delete("old"), WriteOptions::new()).await?; // all or none

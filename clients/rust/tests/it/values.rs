@@ -15,7 +15,7 @@ const BYTES: &[u8] = b"\xff\x00\xfe";
 
 #[tokio::test]
 async fn one_write_has_every_kind_of_change() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let mut session = cluster.client().session();
     session.set("k/text", "é").await.unwrap();
     session.add("k/sum", i64::MAX).await.unwrap();
@@ -47,7 +47,7 @@ async fn one_write_has_every_kind_of_change() {
 #[tokio::test]
 async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
     const MAP: &[u8] = b"\x81\xa1f\xa1v";
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let client = Client::new([cluster.url(0)]).unwrap();
     let (mut session, mut watch) = (client.session(), client.watch_key("h"));
     assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
@@ -63,7 +63,7 @@ async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
 
 #[tokio::test]
 async fn elements_of_several_pages_are_listed() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
     let mut session = client.session();
     let members: Vec<_> = (0..1_050).map(|member| format!("{member:04}")).collect();
@@ -81,13 +81,14 @@ async fn elements_of_several_pages_are_listed() {
     assert_eq!((text.name_text(), text.value_text()), (Some("f"), Some("v")));
     assert_eq!((&bytes.name[..], bytes.value.as_deref()), (&b"\xff"[..], Some(&b"\xfe"[..])));
     assert_eq!(session.elements("none").try_next().await.unwrap(), None);
-    let refusal = session.elements("connected").try_next().await.unwrap_err();
+    session.add("visits", 1).await.unwrap();
+    let refusal = session.elements("visits").try_next().await.unwrap_err();
     assert_eq!(refusal.kind(), Some(ProblemKind::NotACollection));
 }
 
 #[tokio::test]
 async fn key_watch_distinguishes_bytes_from_deletes() {
-    let cluster = Cluster::connected().await;
+    let cluster = Cluster::start().await;
     let mut session = cluster.client().session();
     let mut watch = cluster.client().watch_key("k");
     assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
@@ -126,7 +127,7 @@ async fn a_prefix_of_several_pages_is_listed_and_deleted() {
 
 #[tokio::test]
 async fn an_add_whose_answer_is_lost_counts_once() {
-    let mut cluster = Cluster::connected().await;
+    let mut cluster = Cluster::start().await;
     let relay = Relay::to(cluster.nodes[0].port).await;
     // Node 1 does not get the add, so it would not recognize the idempotency key.
     cluster.cut_off(0);
