@@ -92,7 +92,7 @@ pub struct ListenerEnd {
 /// For how long, and how much, the listener reads and discards after the last answer if the client still sends. Closing
 /// at once would reset the connection, and the client could lose the answer.
 const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES: u64 = 16 * 1024 * 1024;
+const LINGER_BYTES: u64 = 64 * 1024 * 1024;
 
 /// How many connections can get a refusal at a time. Beyond that, a connection is closed without an answer.
 const MAX_REFUSALS: usize = 256;

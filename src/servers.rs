@@ -197,6 +197,8 @@ fn redis_options(
     registry: &Registry,
 ) -> RedisOptions {
     let http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes, .. } = api.limits;
+    // One command can read what one command can write.
+    let answer_bytes = answer_bytes.max(request_bytes);
     RedisOptions {
         limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes },
         bodies,

@@ -86,9 +86,13 @@ pub const SETTINGS: &[Setting] = &[
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
     setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
-    setting("max_key_bytes", Some("1024"), "Longest key"),
-    setting("max_value_bytes", Some("1048576"), "Longest value"),
-    setting("max_request_bytes", Some("8388608"), "Longest request body, at most 33554432"),
+    setting("max_key_bytes", Some("8192"), "Longest key"),
+    setting("max_value_bytes", Some("8388608"), "Longest value"),
+    setting(
+        "max_request_bytes",
+        Some("16777216"),
+        "Longest request body, Redis command or transaction, at most 33554432",
+    ),
     setting(
         "resolve",
         Some("arrival"),
@@ -113,7 +117,7 @@ pub const SETTINGS: &[Setting] = &[
         "Memory for caches: 2/9 for frequently read keys, 1/9 for small collections, 3/9 each for versions of keys and for blocks on disk",
     ),
     // Tuning: few deployments need the rest.
-    setting("max_entries", Some("10000"), "Maximum number of entries in a write"),
+    setting("max_entries", Some("100000"), "Maximum number of entries in a write"),
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
     setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
     setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),

@@ -106,7 +106,7 @@ impl Replica {
             let SiblingDots { mut dots, summary } = self.staged_dots(&key, states)?;
             let held = dots.len();
             dots.retain(|dot| (writer.is_seen)(*dot));
-            let (siblings, limit) = (summary.values, self.options.max_siblings);
+            let (siblings, limit) = (summary.values, self.sibling_limit(&change));
             if change != Change::Delete && dots.is_empty() && siblings >= limit {
                 return Err(WriteError::TooManySiblings { key, siblings, limit });
             }
@@ -126,6 +126,13 @@ impl Replica {
             sums.extend(sum);
             (entry, KeyBefore::new(siblings, elements))
         }))
+    }
+
+    /// Returns how many siblings a write may leave. A node reads and sends a key with all its values, so a large value
+    /// counts once for each MiB.
+    fn sibling_limit(&self, change: &Change) -> usize {
+        let most = self.options.max_siblings;
+        (most / change.size().div_ceil(1 << 20).max(1)).max(most.min(2))
     }
 
     /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or

@@ -35,10 +35,10 @@ pub struct HttpLimits {
 impl Default for HttpLimits {
     fn default() -> Self {
         Self {
-            key_bytes: 1024,
-            value_bytes: 1024 * 1024,
-            request_bytes: 8 * 1024 * 1024,
-            entries: 10_000,
+            key_bytes: 8 * 1024,
+            value_bytes: 8 * 1024 * 1024,
+            request_bytes: 16 * 1024 * 1024,
+            entries: 100_000,
             answer_bytes: 8 * 1024 * 1024,
             page_keys: 1000,
             watchers: 1024,

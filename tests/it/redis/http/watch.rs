@@ -150,7 +150,7 @@ async fn an_event_shows_the_collection_as_it_is_when_it_is_sent() {
 
 #[tokio::test]
 async fn a_large_collection_is_marked_and_its_cleanup_is_silent() {
-    let node = RedisNode::start(&[]).await;
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "1048576")]).await;
     let (api, mut client) = (&node.process.api, node.client());
     for batch in 0..5 {
         let members: Vec<_> = (0..5_000).map(|member| format!("{batch}{member:050}")).collect();
