@@ -1,9 +1,14 @@
 //! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections.
 //!
-//! A budget only counts, and never waits. Its user decides what happens without room: a refusal, or a pause.
+//! A budget only counts, and never waits. Its user decides what happens without room: a refusal, or a place on a
+//! [`Waitlist`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::sleep;
 
 /// One user's access to a limit of bytes.
 #[derive(Debug)]
@@ -61,8 +66,8 @@ impl Budget {
 
     /// Counts a buffer if there is room for it. A buffer without room never counts, so it can't keep out another.
     pub(crate) fn try_lease(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
-        self.used.fetch_update(SeqCst, SeqCst, |used| self.admits(used, bytes).then_some(used + bytes)).ok()?;
-        Some(Lease { budget: self.clone(), allowance: 0, counted: bytes })
+        let mut lease = self.lease(0);
+        lease.try_resize(bytes).then_some(lease)
     }
 }
 
@@ -91,6 +96,21 @@ impl Lease {
         }
     }
 
+    /// Resizes the lease if the buffer fits then. Returns whether it does.
+    pub(crate) fn try_resize(&mut self, bytes: usize) -> bool {
+        let counted = bytes.saturating_sub(self.allowance);
+        if counted == 0 {
+            self.resize(0);
+            return true;
+        }
+        let resized = |used| Some(used - self.counted).filter(|others| self.budget.admits(*others, counted));
+        let fits = self.budget.used.fetch_update(SeqCst, SeqCst, |used| Some(resized(used)? + counted)).is_ok();
+        if fits {
+            self.counted = counted;
+        }
+        fits
+    }
+
     /// Counts more bytes. Returns all bytes that the budget's user has then.
     pub(crate) fn grow(&mut self, bytes: usize) -> usize {
         self.counted += bytes;
@@ -109,8 +129,39 @@ impl Drop for Lease {
     }
 }
 
+/// Tasks that wait for room, in the order of their arrival. Only the first one looks for room, so a long list costs no
+/// CPU time, and small buffers don't pass a large one.
+#[derive(Default)]
+pub(crate) struct Waitlist {
+    first: Mutex<()>,
+    /// Each task holds a clone.
+    tasks: Arc<()>,
+}
+
+impl Waitlist {
+    const INTERVAL: Duration = Duration::from_millis(2);
+
+    pub(crate) fn is_empty(&self) -> bool {
+        Arc::strong_count(&self.tasks) == 1
+    }
+
+    /// Waits for its turn, and then until `take_room` succeeds. Can be cancelled.
+    pub(crate) async fn until<T>(&self, mut take_room: impl FnMut() -> Option<T>) -> T {
+        let _listed = self.tasks.clone();
+        let _turn = self.first.lock().await;
+        loop {
+            match take_room() {
+                Some(room) => return room,
+                None => sleep(Self::INTERVAL).await,
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn fill(budget: &Arc<Budget>) -> Vec<Lease> {
@@ -127,6 +178,19 @@ mod tests {
             assert_eq!((second.capacity(), fill(second).len()), (70, 60));
         }
         assert_eq!((one.used(), other.used()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn a_small_buffer_does_not_pass_a_large_one_that_waits() {
+        let (budget, waitlist) = (Budget::new(100), Waitlist::default());
+        let held = budget.try_lease(50);
+        let mut large = Box::pin(waitlist.until(|| budget.try_lease(60)));
+        let mut small = Box::pin(waitlist.until(|| budget.try_lease(10)));
+        assert!(large.as_mut().now_or_never().is_none() && small.as_mut().now_or_never().is_none());
+        assert!(!waitlist.is_empty());
+        drop(held);
+        let _leases = (large.await, small.await);
+        assert!(waitlist.is_empty() && budget.used() == 70);
     }
 
     #[test]

@@ -1,14 +1,15 @@
 //! Admission: the limit on requests that wait for the disk.
 //!
-//! A request holds a [`Permit`] for its bytes until it is answered, and is refused at once if all permits or all bytes
-//! are in use. While the disk answers every request late, there are only [`FEW`] permits.
+//! A request holds a [`Permit`] for its bytes until it is answered. If all permits or all bytes are in use, a transaction
+//! waits for its turn, and any other request is refused at once. While the disk answers every request late, there are
+//! only [`FEW`] permits.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::lock;
-use crate::budget::{Budget, Lease};
+use crate::budget::{Budget, Lease, Waitlist};
 
 /// The number of permits while answers are late. This is enough to keep a disk busy.
 const FEW: usize = 64;
@@ -32,6 +33,8 @@ pub struct AdmissionLimit {
 pub struct Overloaded {
     pub requests: usize,
     pub bytes: usize,
+    /// The bytes of the refused request alone.
+    pub own_bytes: usize,
 }
 
 /// Gives out the permits for one kind of request.
@@ -39,6 +42,8 @@ pub(super) struct Admission {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
+    waitlist: Waitlist,
+    /// Counts the requests that had to wait for a permit, too.
     refused: AtomicU64,
     /// The number of permits: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
@@ -52,6 +57,7 @@ impl Admission {
             limit,
             requests: 0.into(),
             bytes: Budget::new(limit.bytes),
+            waitlist: Waitlist::default(),
             refused: 0.into(),
             may_wait: limit.requests.into(),
             late_since: Mutex::default(),
@@ -59,13 +65,30 @@ impl Admission {
     }
 
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
+        self.take_permit(bytes).inspect_err(|_| self.count_refusal())
+    }
+
+    pub(super) async fn wait_for_permit(self: &Arc<Self>, bytes: usize) -> Permit {
+        if self.waitlist.is_empty()
+            && let Ok(permit) = self.take_permit(bytes)
+        {
+            return permit;
+        }
+        self.count_refusal();
+        self.waitlist.until(|| self.take_permit(bytes).ok()).await
+    }
+
+    fn count_refusal(&self) {
+        self.refused.fetch_add(1, Relaxed);
+    }
+
+    fn take_permit(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
         let requests = self.requests.fetch_add(1, Relaxed) + 1;
         // A refusal drops the permit, which undoes both additions.
         let mut permit = Permit { admission: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
         let all_bytes = permit.bytes.grow(bytes);
         if requests > 1 && (requests > self.may_wait() || all_bytes > self.limit.bytes) {
-            self.refused.fetch_add(1, Relaxed);
-            return Err(Overloaded { requests, bytes: all_bytes });
+            return Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes });
         }
         Ok(permit)
     }
@@ -100,8 +123,9 @@ impl Permit {
         let admission = &self.admission;
         let all_bytes = self.bytes.grow(bytes);
         if !self.bytes.fits() {
-            admission.refused.fetch_add(1, Relaxed);
-            return Err(Overloaded { requests: admission.requests(), bytes: all_bytes });
+            admission.count_refusal();
+            let own_bytes = self.bytes.counted();
+            return Err(Overloaded { requests: admission.requests(), bytes: all_bytes, own_bytes });
         }
         Ok(())
     }

@@ -103,31 +103,36 @@ impl NodeHandle {
     /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`]
     /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
+        self.check_writable()?;
+        Ok(self.shared.writes.reserve(bytes)?)
+    }
+
+    pub(super) fn check_writable(&self) -> Result<(), SubmitError> {
         if self.is_draining() {
             return Err(Draining.into());
         }
         if self.shared.view.borrow().read_only {
             return Err(WriteError::ReadOnly.into());
         }
-        self.has_room()?;
-        Ok(self.shared.writes.reserve(bytes)?)
+        Ok(self.has_room()?)
     }
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         self.wait_for_versions(&write.entries).await;
         self.check_peers_can_read(&write.entries)?;
-        let outcome = self.submit(size_of_changes(&write.entries), |request| Command::Write(write, request))?;
+        let bytes = size_of_changes(&write.entries);
+        let outcome = self.submit(bytes, self.reserve(bytes)?, |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
 
-    /// Admits a write of `bytes`, and sends it to the owner.
+    /// Sends a write of `bytes` to the owner.
     pub(super) fn submit(
         &self,
         bytes: usize,
+        permit: Permit,
         command: impl FnOnce(AdmittedRequest<WriteReply>) -> Command,
     ) -> Result<oneshot::Receiver<WriteReply>, SubmitError> {
-        let permit = self.reserve(bytes)?;
         let under_way = Some(self.shared.gate.enter()?);
         self.take_disk_space(bytes)?;
         let (reply, outcome) = ReplySender::here();

@@ -46,7 +46,8 @@ impl NodeHandle {
         Ok(KeyReader { snapshot: self.snapshot()?, staged: None, now: self.cluster_time() })
     }
 
-    /// Runs `decide` and writes its changes as one op; all other writes wait meanwhile. `bytes` is their expected size.
+    /// Runs `decide` and writes its changes as one op; all other writes wait meanwhile. `bytes` is their expected size:
+    /// the transaction waits for a permit of that size, and is [`Overloaded`](super::Overloaded) only if it needs more.
     /// Returns once the op, and all that `decide` could read, is durable. Without changes, there is no op and no dot.
     pub async fn transact<T, E>(
         &self,
@@ -73,8 +74,10 @@ impl NodeHandle {
             let _ = decided.send((prepare(), write.is_some(), staged.position));
             write
         });
+        let permit = self.shared.writes.wait_for_permit(bytes).await;
+        self.check_writable()?;
         // Without a write, the owner drops the request.
-        let written = self.submit(bytes, |request| Command::Transaction(transaction, request))?.await;
+        let written = self.submit(bytes, permit, |request| Command::Transaction(transaction, request))?.await;
         let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
         let result = result?;
         if !has_write {

@@ -10,11 +10,10 @@ use tokio::task::spawn_blocking;
 use super::call::{Call, ClientSession};
 use super::commands::Access;
 use super::error::{CommandError, Reach, Result, refusal};
-use super::memory::ALLOWANCE_BYTES;
+use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
 use super::{RedisLimits, ServerState};
-use crate::budget::Lease;
 use crate::causality::Dot;
 use crate::node::KeyReader;
 use crate::replica::TraceContext;
@@ -30,6 +29,7 @@ pub(super) struct CommandBatch {
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) range: Range<usize>,
     pub(super) session: ClientSession,
+    pub(super) reply_memory: ReplyMemory,
 }
 
 pub(super) struct BatchOutcome {
@@ -38,8 +38,7 @@ pub(super) struct BatchOutcome {
     pub(super) replies: ReplyBuffer,
     pub(super) session: ClientSession,
     pub(super) dot: Option<Dot>,
-    /// Counts large replies while they wait for the disk.
-    _memory: Option<Lease>,
+    _memory: ReplyMemory,
 }
 
 /// Returns how many of the steps can be one batch.
@@ -48,16 +47,26 @@ pub(super) fn length(steps: &[Step]) -> usize {
     steps.iter().position(runs_alone).map_or(steps.len(), |first| first.max(1))
 }
 
+pub(super) fn writes(steps: &[Step]) -> bool {
+    steps.iter().flat_map(Step::commands).any(|command| command.spec.access.writes())
+}
+
 impl CommandBatch {
-    /// Runs the batch on the thread that suits it, and waits until its effect is durable.
-    pub(super) async fn submit(self, server: &ServerState, trace: Option<TraceContext>) -> Result<BatchOutcome> {
+    /// Runs the batch on the thread that suits it, and waits until its effect is durable. `op_bytes` is the size of its
+    /// op, if an earlier run has shown it.
+    pub(super) async fn submit(
+        self,
+        server: &ServerState,
+        op_bytes: usize,
+        trace: Option<TraceContext>,
+    ) -> Result<BatchOutcome> {
         let steps = &self.steps[self.range.clone()];
-        let accesses = || steps.iter().flat_map(Step::commands).map(|command| command.spec.access);
-        if self.session.is_authenticated && accesses().any(Access::writes) {
-            let bytes = steps.iter().map(Step::memory_bytes).sum();
+        let scans = || steps.iter().flat_map(Step::commands).any(|command| command.spec.access == Access::Scan);
+        if self.session.is_authenticated && writes(steps) {
+            let bytes = op_bytes.max(steps.iter().map(Step::memory_bytes).sum());
             let (outcome, dot) = server.node.transact(bytes, trace, |reader| self.run(reader)).await?;
             Ok(BatchOutcome { dot, ..outcome })
-        } else if self.session.is_authenticated && accesses().any(|access| access == Access::Scan) {
+        } else if self.session.is_authenticated && scans() {
             let _turn = server.scans.acquire().await;
             spawn_blocking(|| self.read()).await.unwrap_or_else(|_| Err(bug()))
         } else {
@@ -77,30 +86,16 @@ impl CommandBatch {
     }
 
     fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
-        let Self { server, steps, range, session } = self;
+        let Self { server, steps, range, session, reply_memory: memory } = self;
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
         let (keys, replies) = (Keyspace::new(records, limits, reader.now), ReplyBuffer::new(answer_bytes));
-        let mut runner = StepRunner { server: &server, session, keys, reader, replies };
+        let mut runner = StepRunner { server: &server, session, keys, reader, replies, memory };
         // On a writer thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
-        let StepRunner { session, keys, replies, .. } = runner;
-        let _memory = hold(&server, replies.bytes.len())?;
-        Ok((BatchOutcome { finished, replies, session, dot: None, _memory }, keys.into_changes()?))
+        let StepRunner { session, keys, replies, memory, .. } = runner;
+        Ok((BatchOutcome { finished, replies, session, dot: None, _memory: memory }, keys.into_changes()?))
     }
-}
-
-fn hold(server: &ServerState, reply_bytes: usize) -> Result<Option<Lease>> {
-    if reply_bytes <= 2 * ALLOWANCE_BYTES {
-        return Ok(None);
-    }
-    let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
-    lease.resize(reply_bytes);
-    if !lease.fits() {
-        server.options.metrics.shared.refused_answers.inc();
-        return Err(refusal("TRYAGAIN", "too many replies wait for their clients (CAUSEWAY_MAX_ANSWERS_BYTES)"));
-    }
-    Ok(Some(lease))
 }
 
 fn bug() -> CommandError {
@@ -114,6 +109,7 @@ struct StepRunner<'a> {
     keys: Keyspace<'a>,
     reader: &'a KeyReader<'a>,
     replies: ReplyBuffer,
+    memory: ReplyMemory,
 }
 
 impl StepRunner<'_> {
@@ -156,15 +152,15 @@ impl StepRunner<'_> {
     }
 
     fn command(&mut self, Invocation { spec, raw }: &Invocation, transaction: Option<Instant>) -> Result<()> {
-        let Self { server, session, keys, reader, replies } = self;
+        let Self { server, session, keys, reader, replies, memory } = self;
         let mut args = raw.words();
         args.next();
         match spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction }) {
             Ok(_) if session.flushed_through.is_some() => {}
             Ok(reply) => {
-                // A reply without room is refused before its values are copied.
+                // A reply needs its room before its values are copied.
                 let bytes = reply.estimated_bytes().min(server.options.limits.answer_bytes);
-                let _memory = hold(server, replies.bytes.len() + bytes)?;
+                memory.grow_to(replies.bytes.len() + bytes, server)?;
                 replies.bytes.reserve(bytes);
                 replies.push(&reply, session.resp)?;
             }

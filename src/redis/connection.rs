@@ -1,38 +1,46 @@
 //! One connection: waits for commands, runs them batch by batch, and sends the replies in order.
 
 use std::io;
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::maybe_done;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-use super::ServerState;
-use super::batch::{self, CommandBatch};
+use super::batch::{self, BatchOutcome, CommandBatch};
 use super::call::ClientSession;
 use super::commands::{Flag, wait_for_peers};
-use super::error::{CommandError, Reach, Result, coded, error};
-use super::memory::ALLOWANCE_BYTES;
+use super::error::{CommandError, Reach, Result, Shortage, coded, error};
+use super::memory::{ALLOWANCE_BYTES, CommandMemory, ReplyMemory};
 use super::pipeline::{Pipeline, Step};
+use super::repeats::PipelineWrites;
 use super::reply::ReplyBuffer;
 use super::socket::Socket;
 use super::telemetry::BatchTelemetry;
-use crate::budget::Lease;
+use super::{RedisOptions, ServerState};
+use crate::replica::TraceContext;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a closing connection goes on with a pipeline that has written. The listener waits a little longer.
+const CLOSING_PATIENCE: Duration = Duration::from_secs(2);
+
+const LOST_TOKEN: &str = "the token was removed or changed: connect again";
 
 pub(super) struct RedisConnection<'a, S> {
     server: &'a Arc<ServerState>,
     socket: Socket<S>,
     pipeline: Pipeline,
+    writes: PipelineWrites,
     session: ClientSession,
     /// Counts the pipeline and its steps.
-    memory: Lease,
+    memory: CommandMemory<'a>,
     deadline: Option<Instant>,
 }
 
@@ -42,14 +50,16 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             server,
             socket: Socket::new(server, stream),
             pipeline: Pipeline::new(server.options.limits.request_bytes),
+            writes: PipelineWrites::None,
             session: ClientSession::new(server.connections.fetch_add(1, Ordering::Relaxed) + 1, server),
-            memory: server.options.bodies.lease(ALLOWANCE_BYTES),
+            memory: CommandMemory::new(&server.options),
             deadline: None,
         }
     }
 
     pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> io::Result<()> {
-        let mut closing = pin!(closing);
+        let mut closing = pin!(maybe_done(closing));
+        self.server.node.wait_for_catch_up().await;
         while !self.pipeline.has_ended {
             let steps = tokio::select! {
                 biased;
@@ -57,113 +67,158 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                 steps = self.next_steps() => steps?,
             };
             self.run(Arc::new(steps), closing.as_mut()).await?;
-            if !self.socket.input.is_empty() {
-                yield_now().await;
-            }
+        }
+        let last_moment = Instant::now() + CLOSING_PATIENCE;
+        while !self.pipeline.has_ended && self.writes == PipelineWrites::Ran && Instant::now() < last_moment {
+            let Ok(steps) = timeout_at(last_moment, self.next_steps()).await else { break };
+            self.run(Arc::new(steps?), closing.as_mut()).await?;
         }
         self.socket.flush().await
     }
 
-    /// Waits for bytes, and returns the steps that they complete.
+    /// Waits for bytes, and returns the steps that they complete. Can be cancelled without loss.
     async fn next_steps(&mut self) -> io::Result<Vec<Step>> {
         let is_authenticated = self.session.is_authenticated;
         self.socket.is_trusted = is_authenticated;
-        self.count_memory(&[]);
-        let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
-        let may_idle = is_authenticated && self.memory.is_within_allowance() && watches_little;
-        self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
-        let arrival = self.socket.until(|socket| socket.has_ended || !socket.input.is_empty());
-        match self.deadline {
-            None => arrival.await?,
-            Some(deadline) => match timeout_at(deadline, arrival).await {
-                Ok(arrived) => arrived?,
-                Err(_) => {
-                    return Ok(vec![self.pipeline.end(error("the client took too long for AUTH or for a command"))]);
-                }
-            },
+        self.memory.resize(self.pipeline.memory_bytes());
+        if !self.until_input().await? {
+            return Ok(vec![self.pipeline.end(error("the client took too long for AUTH or for a command"))]);
         }
-        if self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant)) {
+        self.until_room_for_commands().await?;
+        let RedisOptions { clients, bodies, .. } = &self.server.options;
+        let has_lost_token = self.session.grant.as_ref().is_some_and(|grant| !clients.stands(grant));
+        if has_lost_token && self.writes != PipelineWrites::Ran {
             // Libraries authenticate only when they connect.
-            return Ok(vec![self.pipeline.end(coded("NOAUTH", "the token was removed or changed: connect again"))]);
+            return Ok(vec![self.pipeline.end(coded("NOAUTH", LOST_TOKEN))]);
         }
-        let steps = self.pipeline.steps(&mut self.socket.input, is_authenticated, self.memory.budget.is_half_free());
+        let mut steps = self.pipeline.steps(&mut self.socket.input, is_authenticated, bodies.is_half_free());
+        if has_lost_token {
+            steps.fill_with(|| Step::Fail(coded("NOPERM", LOST_TOKEN)));
+        }
         self.pipeline.has_ended |= self.socket.has_ended && self.socket.input.is_empty();
         self.deadline.take_if(|_| is_authenticated && !steps.is_empty());
-        self.count_memory(&steps);
-        if !self.memory.fits() {
-            self.server.options.metrics.shared.refused_bodies.inc();
-            let refusal = coded("TRYAGAIN", "too many large commands are under way (CAUSEWAY_MAX_BODIES_BYTES)");
-            let last = self.pipeline.end(refusal);
-            self.count_memory(&[]);
-            return Ok(vec![last]);
-        }
+        self.memory.resize(self.pipeline.memory_bytes() + steps.iter().map(Step::memory_bytes).sum::<usize>());
         Ok(steps)
     }
 
-    fn count_memory(&mut self, steps: &[Step]) {
-        self.memory.resize(self.pipeline.memory_bytes() + steps.iter().map(Step::memory_bytes).sum::<usize>());
+    /// Returns whether the client has sent something, or has ended, in time.
+    async fn until_input(&mut self) -> io::Result<bool> {
+        let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
+        let may_idle = self.session.is_authenticated && self.memory.is_within_allowance() && watches_little;
+        self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
+        let arrival = self.socket.until(|socket| socket.has_ended || !socket.input.is_empty());
+        match self.deadline {
+            None => arrival.await.map(|()| true),
+            Some(deadline) => timeout_at(deadline, arrival).await.map_or(Ok(false), |arrived| arrived.map(|()| true)),
+        }
+    }
+
+    async fn until_room_for_commands(&mut self) -> io::Result<()> {
+        let bytes = self.pipeline.memory_bytes() + self.pipeline.announced_bytes();
+        if !self.socket.input.is_empty() && !self.memory.admit(bytes) {
+            self.server.options.metrics.shared.refused_bodies.inc();
+            let began = Instant::now();
+            self.socket.beside(self.memory.wait_for(bytes, &self.server.waitlists)).await?;
+            // This wait is not the client's fault.
+            self.deadline = self.deadline.map(|deadline| deadline + began.elapsed());
+        }
+        Ok(())
     }
 
     async fn run(&mut self, steps: Arc<Vec<Step>>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
         let (mut next, mut singly_until) = (0, 0);
         while next < steps.len() {
             self.socket.until_room_for_replies().await?;
-            if let Step::Command(command) = &steps[next]
-                && command.spec.has(Flag::WaitsForPeers)
-            {
-                tokio::select! {
-                    () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => {}
-                    ended = self.socket.until(|socket| socket.has_ended) => ended?,
-                    () = &mut closing => {
-                        self.pipeline.has_ended = true;
-                        return Ok(());
-                    }
-                }
+            if !self.wait_before(&steps[next], closing.as_mut()).await? {
+                self.refuse(&steps[next..=next], error("the node closes this connection, and has stopped waiting"));
+                next += 1;
+                continue;
             }
             let end = next + if next < singly_until { 1 } else { batch::length(&steps[next..]) };
-            let (server, session) = (self.server.clone(), self.session.clone());
-            match self
-                .run_batch(CommandBatch { server, steps: steps.clone(), range: next..end, session }, &steps[next..end])
-                .await
-            {
+            match self.run_batch(&steps, next..end).await? {
                 Ok(finished) => next += finished,
                 // Run the steps again one by one, so that only those fail that the refusal is about.
                 Err(error) if error.reach == Reach::Batch && end > next + 1 => singly_until = end,
                 Err(error) => {
-                    self.refuse(&steps[next..end], &error);
-                    if end > next + 1 {
-                        // The batch may have had a `SELECT`, on which later commands rely.
-                        self.pipeline.has_ended = true;
-                        break;
-                    }
+                    self.refuse(&steps[next..end], error);
                     next = end;
-                    if error.code == "TRYAGAIN" {
-                        self.socket.back_off().await?;
-                    }
                 }
             }
             if next < steps.len() {
                 yield_now().await;
             }
         }
+        if self.writes != PipelineWrites::None && !self.pipeline.is_unfinished() && !self.socket.has_input().await? {
+            self.writes = PipelineWrites::None;
+        }
+        if !self.socket.input.is_empty() {
+            yield_now().await;
+        }
         Ok(())
     }
 
-    /// Returns how many of the batch's steps are finished.
-    async fn run_batch(&mut self, batch: CommandBatch, steps: &[Step]) -> Result<usize> {
-        let telemetry = BatchTelemetry::begin(&self.server.options, steps, self.session.database);
-        let outcome = batch.submit(self.server, telemetry.trace()).await;
-        telemetry.end(&outcome);
-        let outcome = outcome?;
-        self.session = ClientSession { last_write: outcome.dot.or(outcome.session.last_write), ..outcome.session };
-        self.send(&steps[..outcome.finished], outcome.replies);
-        Ok(outcome.finished)
+    /// Waits for what the step asks for. Returns `false` if the connection is closing first.
+    async fn wait_before(&mut self, step: &Step, closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<bool> {
+        match step {
+            Step::Command(command) if command.spec.has(Flag::WaitsForPeers) => tokio::select! {
+                biased;
+                () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(true),
+                ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| true),
+                () = closing => Ok(false),
+            },
+            _ => Ok(true),
+        }
     }
 
-    fn refuse(&mut self, steps: &[Step], error: &CommandError) {
-        let mut replies = ReplyBuffer::new(usize::MAX);
+    /// Returns how many of the steps are finished.
+    async fn run_batch(&mut self, steps: &Arc<Vec<Step>>, range: Range<usize>) -> io::Result<Result<usize>> {
+        let own = &steps[range.clone()];
+        let telemetry = BatchTelemetry::begin(&self.server.options, own, self.session.database);
+        let outcome = match self.writes.standing_refusal().filter(|_| batch::writes(own)) {
+            Some(refusal) => Err(refusal),
+            None => self.submit(steps, range, telemetry.trace()).await?,
+        };
+        telemetry.end(&outcome);
+        Ok(outcome.map(|BatchOutcome { finished, replies, session, dot, .. }| {
+            self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
+            if dot.is_some() {
+                self.writes = PipelineWrites::Ran;
+            }
+            self.send(&own[..finished], replies);
+            finished
+        }))
+    }
+
+    /// Runs a batch. If it finds that it lacks room, it waits for that room and runs again.
+    async fn submit(
+        &mut self,
+        steps: &Arc<Vec<Step>>,
+        range: Range<usize>,
+        trace: Option<TraceContext>,
+    ) -> io::Result<Result<BatchOutcome>> {
+        let (mut reply_memory, mut op_bytes) = (ReplyMemory::default(), 0);
+        loop {
+            let (server, session) = (self.server.clone(), self.session.clone());
+            let batch = CommandBatch { server, steps: steps.clone(), range: range.clone(), session, reply_memory };
+            reply_memory = match batch.submit(self.server, op_bytes, trace).await {
+                Err(CommandError { reach: Reach::Shortage(Shortage::Admission(bytes)), .. }) => {
+                    op_bytes = bytes;
+                    ReplyMemory::default()
+                }
+                Err(CommandError { reach: Reach::Shortage(Shortage::Replies(bytes)), .. }) => {
+                    // Its own unread replies must not keep a connection first on the list.
+                    self.socket.until_room_for_replies().await?;
+                    self.socket.beside(self.server.waitlists.room_for_reply(&self.server.options, bytes)).await?
+                }
+                outcome => return Ok(outcome),
+            };
+        }
+    }
+
+    fn refuse(&mut self, steps: &[Step], error: CommandError) {
+        let (error, mut replies) = (self.writes.refuse(error), ReplyBuffer::new(usize::MAX));
         for step in steps {
-            replies.push_error(error);
+            replies.push_error(&error);
             self.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
         self.session.flushed_through = None;

@@ -26,6 +26,16 @@ pub(super) enum Reach {
     Batch,
     /// The batch may or may not have been written.
     OutcomeUnknown,
+    /// Nothing of the batch is written. It runs again when the node has room, so no client sees this error.
+    Shortage(Shortage),
+}
+
+/// The room that a batch needs, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shortage {
+    /// Among the writes that wait for the disk.
+    Admission(usize),
+    Replies(usize),
 }
 
 pub(super) const SYNTAX: CommandError = error("syntax error");
@@ -50,7 +60,7 @@ pub(super) fn within(amount: usize, limit: usize, what: &str, setting: &str) -> 
     if amount <= limit { Ok(()) } else { Err(over_limit(limit, what, setting)) }
 }
 
-fn over_limit(limit: usize, what: &str, setting: &str) -> CommandError {
+pub(super) fn over_limit(limit: usize, what: &str, setting: &str) -> CommandError {
     refusal("ERR", format!("over the limit of {limit} {what} ({setting})"))
 }
 
@@ -66,6 +76,12 @@ pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
 impl From<String> for CommandError {
     fn from(message: String) -> Self {
         Self { code: "ERR", message: message.into(), reach: Reach::Command }
+    }
+}
+
+impl From<Shortage> for CommandError {
+    fn from(shortage: Shortage) -> Self {
+        Self { reach: Reach::Shortage(shortage), ..error("the node has no room for the command") }
     }
 }
 
@@ -94,16 +110,17 @@ impl From<SubmitError> for CommandError {
     fn from(error: SubmitError) -> Self {
         let message = error.to_string();
         match error {
-            SubmitError::Overloaded(_) | SubmitError::OlderPeer(_) => refusal("TRYAGAIN", message),
+            SubmitError::Overloaded(overloaded) => Shortage::Admission(overloaded.own_bytes).into(),
+            // Not `READONLY`: a full node still deletes, and libraries would repeat that.
+            SubmitError::DiskFull(_) => refusal("OOM", message),
             SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
                 Self { reach: Reach::OutcomeUnknown, ..refusal("ERR", message) }
             }
             SubmitError::Draining(_)
-            | SubmitError::DiskFull(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
                 refusal("READONLY", message)
             }
-            SubmitError::Refused(_) => refusal("ERR", message),
+            SubmitError::Refused(_) | SubmitError::OlderPeer(_) => refusal("ERR", message),
         }
     }
 }

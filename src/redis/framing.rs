@@ -1,8 +1,8 @@
 //! Cuts bytes into requests: arrays of bulk strings, or inline commands as people type them.
 //!
-//! The parser looks at each byte once, however the bytes are split, and refuses a length as soon as it is announced. The
-//! decoder of the crate `redis-protocol` does neither, and recurses into nested arrays without a limit; the tests use that
-//! crate as a second implementation.
+//! The parser looks at each byte once, however the bytes are split, and skips a command that is too large without keeping
+//! it. The decoder of the crate `redis-protocol` does neither, and recurses into nested arrays without a limit; the tests
+//! use that crate as a second implementation.
 
 use super::error::{CommandError, Result};
 use super::memory::{ALLOWANCE_BYTES, compact};
@@ -10,11 +10,33 @@ use super::numbers::integer;
 
 /// The longest inline command, as in Redis.
 const MAX_LINE_BYTES: usize = 64 << 10;
+/// Redis closes the connection of a client that sends a larger command.
+const MAX_SKIPPED_BYTES: usize = 1 << 30;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
 /// Room for the options that may follow a value.
 const OPTION_BYTES: usize = 32;
+
+pub(super) enum Request {
+    Command(RawCommand),
+    /// A command over the limit, which was read to its end and dropped.
+    TooLarge,
+}
+
+/// The size of the commands that a parser takes.
+#[derive(Clone, Copy)]
+pub(super) struct SizeLimit {
+    pub(super) bytes: usize,
+    /// Whether a larger command is skipped. If not, it is a protocol error.
+    pub(super) skips: bool,
+}
+
+impl SizeLimit {
+    fn most_read(self) -> usize {
+        if self.skips { MAX_SKIPPED_BYTES } else { self.bytes }
+    }
+}
 
 /// A command's name and arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,6 +49,11 @@ pub(super) struct RawCommand {
 impl RawCommand {
     pub(super) fn words(&self) -> Words<'_> {
         Words { bytes: &self.bytes, left: self.words }
+    }
+
+    /// Returns the size that limits apply to.
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -71,38 +98,64 @@ pub(super) struct Parser {
     missing_words: usize,
     /// Bytes of the current word that have not arrived, with the line break after it.
     missing_bytes: usize,
+    is_skipping: bool,
 }
 
 impl Parser {
-    /// Takes bytes from `input` until a command is complete. After an error, the connection must end.
-    pub(super) fn parse(&mut self, input: &mut &[u8], max_bytes: usize) -> Result<Option<RawCommand>> {
+    /// Takes bytes from `input` until a request is complete, or a large word is [announced](Self::announced_bytes). After
+    /// an error, the connection must end.
+    pub(super) fn parse(&mut self, input: &mut &[u8], limit: SizeLimit) -> Result<Option<Request>> {
         while !input.is_empty() {
             if self.missing_bytes > 0 {
                 self.take_word(input)?;
             } else {
-                self.take_line(input, max_bytes)?;
+                self.take_line(input, limit)?;
             }
-            if self.missing_bytes == 0 && self.missing_words == 0 && self.command.words > 0 {
+            if self.announced_bytes() > 0 {
+                break;
+            }
+            if self.missing_bytes > 0 || self.missing_words > 0 {
+                continue;
+            }
+            if std::mem::take(&mut self.is_skipping) {
+                return Ok(Some(Request::TooLarge));
+            }
+            if self.command.words > 0 {
                 let RawCommand { bytes, words } = std::mem::take(&mut self.command);
-                return Ok(Some(RawCommand { bytes: compact(bytes), words }));
+                return Ok(Some(Request::Command(RawCommand { bytes: compact(bytes), words })));
             }
         }
         Ok(None)
     }
 
+    /// Returns the memory that the next call will allocate for a large word.
+    pub(super) fn announced_bytes(&self) -> usize {
+        let spare = self.command.bytes.capacity() - self.command.bytes.len();
+        let needs_room = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && !self.is_skipping;
+        if needs_room { self.missing_bytes + OPTION_BYTES - spare } else { 0 }
+    }
+
+    pub(super) fn is_inside_command(&self) -> bool {
+        self.missing_bytes > 0 || self.missing_words > 0 || !self.line.is_empty()
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let bytes = &self.command.bytes;
-        self.line.len() + if bytes.len() > ALLOWANCE_BYTES { bytes.capacity() } else { bytes.len() }
+        let is_large = bytes.len() + self.missing_bytes > ALLOWANCE_BYTES;
+        self.line.len() + if is_large { bytes.capacity() } else { bytes.len() }
     }
 
     fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
         let (part, rest) = input.split_at(self.missing_bytes.min(input.len()));
         *input = rest;
+        if self.is_skipping {
+            self.missing_bytes -= part.len();
+            return Ok(());
+        }
         let bytes = &mut self.command.bytes;
-        let needed = bytes.len() + part.len();
-        if needed > bytes.capacity() {
-            // A large word gets its room at once: each step of growth would leave a freed buffer with the allocator.
-            bytes.reserve(OPTION_BYTES + if needed > ALLOWANCE_BYTES { self.missing_bytes } else { part.len() });
+        if bytes.len() + self.missing_bytes > bytes.capacity() {
+            // A word gets its room at once: each step of growth would leave a freed buffer with the allocator.
+            bytes.reserve(self.missing_bytes + OPTION_BYTES);
         }
         bytes.extend_from_slice(part);
         self.missing_bytes -= part.len();
@@ -115,33 +168,33 @@ impl Parser {
         Ok(())
     }
 
-    fn take_line(&mut self, input: &mut &[u8], max_bytes: usize) -> Result<()> {
+    fn take_line(&mut self, input: &mut &[u8], limit: SizeLimit) -> Result<()> {
         let end = input.iter().position(|byte| *byte == b'\n');
         let part = &input[..end.unwrap_or(input.len())];
         *input = input.get(part.len() + 1..).unwrap_or_default();
-        if self.line.len() + part.len() > MAX_LINE_BYTES.min(max_bytes) {
+        if self.line.len() + part.len() > MAX_LINE_BYTES.min(limit.bytes) {
             return Err(protocol_error("too big inline request"));
         }
         if end.is_some() && self.line.is_empty() {
-            return self.read_line(part, max_bytes);
+            return self.read_line(part, limit);
         }
         self.line.extend_from_slice(part);
         if end.is_none() {
             return Ok(());
         }
         let line = std::mem::take(&mut self.line);
-        self.read_line(&line, max_bytes)
+        self.read_line(&line, limit)
     }
 
-    fn read_line(&mut self, line: &[u8], max_bytes: usize) -> Result<()> {
+    fn read_line(&mut self, line: &[u8], limit: SizeLimit) -> Result<()> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if self.missing_words > 0 {
-            return self.read_length(line, max_bytes);
+            return self.read_length(line, limit);
         }
         // Files for `redis-cli --pipe` come from editors.
         match line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line) {
             [b'*', count @ ..] => {
-                let count = integer(count).filter(|count| *count <= (max_bytes / LENGTH_BYTES) as i64);
+                let count = integer(count).filter(|count| *count <= (limit.most_read() / LENGTH_BYTES) as i64);
                 self.missing_words = count.ok_or_else(|| protocol_error("invalid multibulk length"))?.max(0) as usize;
                 self.command.bytes = Vec::with_capacity(USUAL_BYTES);
             }
@@ -155,7 +208,7 @@ impl Parser {
         Ok(())
     }
 
-    fn read_length(&mut self, line: &[u8], max_bytes: usize) -> Result<()> {
+    fn read_length(&mut self, line: &[u8], limit: SizeLimit) -> Result<()> {
         let [b'$', length @ ..] = line else {
             return Err(protocol_error(&format!(
                 "expected '$', got '{}'",
@@ -164,10 +217,16 @@ impl Parser {
         };
         let length = integer(length).and_then(|length| usize::try_from(length).ok());
         let length = length.ok_or_else(|| protocol_error("invalid bulk length"))?;
-        if length.saturating_add(self.command.bytes.len()) > max_bytes {
-            return Err(protocol_error(&format!("invalid bulk length: a command may have {max_bytes} bytes")));
+        let size = length.saturating_add(self.command.size());
+        if size > limit.most_read() {
+            return Err(protocol_error(&format!("invalid bulk length: a command may have {} bytes", limit.bytes)));
         }
-        self.command.begin_word(length);
+        self.is_skipping |= size > limit.bytes;
+        if self.is_skipping {
+            self.command = RawCommand::default();
+        } else {
+            self.command.begin_word(length);
+        }
         self.missing_words -= 1;
         self.missing_bytes = length + 2;
         Ok(())

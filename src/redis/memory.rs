@@ -1,7 +1,13 @@
 //! How commands and replies use their [budgets](crate::budget).
 //!
 //! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
-//! use half of a budget; the rest stays for single large commands and replies.
+//! use half of a budget; the rest stays for single large commands and replies. Without room, a connection waits.
+
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::error::{Result, Shortage};
+use super::{RedisOptions, ServerState};
+use crate::budget::{Lease, Waitlist};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 
@@ -9,4 +15,94 @@ pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
     const TOLERATED_BYTES: usize = 128;
     if bytes.capacity() - bytes.len() > TOLERATED_BYTES + bytes.len() / 16 { bytes.clone() } else { bytes }
+}
+
+/// The connections that wait for memory.
+#[derive(Default)]
+pub(super) struct Waitlists {
+    commands: Waitlist,
+    /// Unfinished commands can fill their budget, and each would wait for the others. So the connection that holds this
+    /// lock may finish one command or transaction beyond the budget.
+    overdraft: Mutex<()>,
+    replies: Waitlist,
+}
+
+impl Waitlists {
+    /// Waits until a reply of this size has room.
+    pub(super) async fn room_for_reply(&self, options: &RedisOptions, bytes: usize) -> ReplyMemory {
+        options.metrics.shared.refused_answers.inc();
+        let mut lease = options.answers.lease(ALLOWANCE_BYTES);
+        self.replies.until(|| lease.try_resize(bytes).then_some(())).await;
+        ReplyMemory { lease: Some(lease), bytes }
+    }
+}
+
+/// The memory of a connection's commands, from their first byte until they have run.
+pub(super) struct CommandMemory<'a> {
+    lease: Lease,
+    /// The size for which the budget had room. The commands may have grown since, because they are counted afterwards.
+    admitted_bytes: usize,
+    overdraft: Option<MutexGuard<'a, ()>>,
+}
+
+impl<'a> CommandMemory<'a> {
+    pub(super) fn new(options: &RedisOptions) -> Self {
+        Self { lease: options.bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0, overdraft: None }
+    }
+
+    pub(super) fn is_within_allowance(&self) -> bool {
+        self.lease.is_within_allowance()
+    }
+
+    /// Counts what the commands take now.
+    pub(super) fn resize(&mut self, bytes: usize) {
+        self.lease.resize(bytes);
+        self.admitted_bytes = self.admitted_bytes.min(bytes);
+        self.overdraft.take_if(|_| bytes <= ALLOWANCE_BYTES);
+    }
+
+    /// Returns whether the commands may grow to this size and be parsed further, and counts it if so.
+    pub(super) fn admit(&mut self, bytes: usize) -> bool {
+        if self.overdraft.is_some() {
+            self.lease.resize(bytes);
+        } else if bytes > self.admitted_bytes && !self.lease.try_resize(bytes) {
+            return false;
+        }
+        self.admitted_bytes = bytes;
+        true
+    }
+
+    /// Waits until [`admit`](Self::admit) succeeds.
+    pub(super) async fn wait_for(&mut self, bytes: usize, waitlists: &'a Waitlists) {
+        let take_room = || {
+            if !self.admit(bytes) {
+                self.overdraft = waitlists.overdraft.try_lock().ok();
+            }
+            self.admit(bytes).then_some(())
+        };
+        waitlists.commands.until(take_room).await;
+    }
+}
+
+/// The memory of a batch's large replies, while they are encoded and while they wait for the disk.
+#[derive(Default)]
+pub(super) struct ReplyMemory {
+    lease: Option<Lease>,
+    bytes: usize,
+}
+
+impl ReplyMemory {
+    /// Makes room for replies of this size, unless other connections wait for room.
+    pub(super) fn grow_to(&mut self, bytes: usize, server: &ServerState) -> Result<()> {
+        if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
+            return Ok(());
+        }
+        let lease = self.lease.get_or_insert_with(|| server.options.answers.lease(ALLOWANCE_BYTES));
+        if !server.waitlists.replies.is_empty() || !lease.try_resize(bytes) {
+            // The batch runs again. If it had some room already, twice as much spares it many such rounds.
+            return Err(Shortage::Replies(bytes.max(2 * self.bytes)).into());
+        }
+        self.bytes = bytes;
+        Ok(())
+    }
 }

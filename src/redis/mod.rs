@@ -8,7 +8,8 @@
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
 //! - A command changes nothing but its keyspace and a copy of its session, so a refused batch leaves no trace.
-//! - Memory is bounded ([`memory`]).
+//! - Memory is bounded ([`memory`]). Load makes a connection wait.
+//! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
 //! - This module does not decide anything about causality, or import `http`.
 
 mod batch;
@@ -22,6 +23,7 @@ mod glob;
 mod memory;
 mod numbers;
 mod pipeline;
+mod repeats;
 mod reply;
 mod socket;
 mod telemetry;
@@ -38,6 +40,7 @@ use tokio::sync::Semaphore;
 
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
+use self::memory::Waitlists;
 use crate::budget::Budget;
 use crate::listen::{ConnectionRefusal, WireProtocol};
 use crate::node::NodeHandle;
@@ -85,6 +88,7 @@ struct ServerState {
     options: RedisOptions,
     cursors: ScanCursors,
     scans: Semaphore,
+    waitlists: Waitlists,
     /// The number of connections since the start.
     connections: AtomicU64,
     started: Instant,
@@ -97,6 +101,7 @@ impl RedisServer {
             options,
             cursors: ScanCursors::new(),
             scans: Semaphore::new(MAX_SCANS),
+            waitlists: Waitlists::default(),
             connections: AtomicU64::new(0),
             started: Instant::now(),
         }))

@@ -1,14 +1,17 @@
 //! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
 
 use super::commands::{self, CommandSpec, Flag};
-use super::error::{CommandError, Result, coded, error, within};
-use super::framing::{Parser, RawCommand};
+use super::error::{CommandError, Result, coded, error, over_limit, within};
+use super::framing::{Parser, RawCommand, Request, SizeLimit};
 use super::memory::ALLOWANCE_BYTES;
 use super::socket::ByteQueue;
 
 /// The limits of the steps that are parsed ahead.
 const MAX_STEPS: usize = 512;
 const MAX_STEP_BYTES: usize = 256 << 10;
+
+/// A queued command counts at least so much towards the size of its transaction. This bounds their number, and so their memory.
+const MIN_QUEUED_BYTES: usize = 80;
 
 const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded because of previous errors.");
 
@@ -43,10 +46,13 @@ impl Step {
     }
 }
 
+#[derive(Default)]
 struct OpenTransaction {
     /// `None` after a command could not be queued.
     commands: Option<Vec<Invocation>>,
-    bytes: usize,
+    /// What counts towards the limit of a request.
+    size: usize,
+    memory_bytes: usize,
 }
 
 pub(super) struct Pipeline {
@@ -64,22 +70,36 @@ impl Pipeline {
 
     /// Returns the memory of the commands that are not steps yet.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.parser.memory_bytes() + self.transaction.as_ref().map_or(0, |open| open.bytes)
+        self.parser.memory_bytes() + self.transaction.as_ref().map_or(0, |open| open.memory_bytes)
+    }
+
+    /// Returns the memory that the next call of [`steps`](Self::steps) adds for a large argument.
+    pub(super) fn announced_bytes(&self) -> usize {
+        self.parser.announced_bytes()
+    }
+
+    /// Whether a command or a transaction has begun, and is not complete.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.parser.is_inside_command() || self.transaction.is_some()
     }
 
     /// Returns the next steps of the input. A client that is not authenticated gets one short command at a time.
     pub(super) fn steps(&mut self, input: &mut ByteQueue, is_authenticated: bool, has_room: bool) -> Vec<Step> {
-        let (max_steps, command_bytes) =
-            if is_authenticated { (MAX_STEPS, self.request_bytes) } else { (1, ALLOWANCE_BYTES) };
+        let (max_steps, bytes) = if is_authenticated { (MAX_STEPS, self.request_bytes) } else { (1, ALLOWANCE_BYTES) };
+        let limit = SizeLimit { bytes, skips: is_authenticated };
         let max_bytes = if has_room { MAX_STEP_BYTES } else { ALLOWANCE_BYTES / 2 };
         let (mut steps, mut bytes) = (Vec::new(), 0);
         while !input.is_empty() && !self.has_ended && steps.len() < max_steps && bytes < max_bytes {
             let mut rest = input.front();
-            let parsed = self.parser.parse(&mut rest, command_bytes);
+            let parsed = self.parser.parse(&mut rest, limit);
             input.advance(input.front().len() - rest.len());
             let step = match parsed {
+                Ok(None) if self.announced_bytes() > 0 => break,
                 Ok(None) => continue,
-                Ok(Some(raw)) => self.step(raw, is_authenticated),
+                Ok(Some(Request::Command(raw))) => self.step(raw, is_authenticated),
+                Ok(Some(Request::TooLarge)) => {
+                    self.fail(over_limit(limit.bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES"))
+                }
                 Err(error) => self.end(error),
             };
             bytes += step.memory_bytes();
@@ -116,7 +136,7 @@ impl Pipeline {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}
             None if spec.has(Flag::Begins) => {
-                self.transaction = Some(OpenTransaction { commands: Some(Vec::new()), bytes: 0 });
+                self.transaction = Some(OpenTransaction { commands: Some(Vec::new()), ..OpenTransaction::default() });
             }
             None if spec.has(Flag::OnlyInMulti) => return misplaced(spec, "without MULTI"),
             None => {}
@@ -127,10 +147,11 @@ impl Pipeline {
                 return Step::Exec(self.transaction.take().and_then(|open| open.commands).ok_or(DISCARDED));
             }
             Some(OpenTransaction { commands: None, .. }) => return Step::Queued,
-            Some(OpenTransaction { commands: Some(commands), bytes }) => {
-                *bytes += raw.memory_bytes();
+            Some(OpenTransaction { commands: Some(commands), size, memory_bytes }) => {
+                *size += raw.size().max(MIN_QUEUED_BYTES);
+                *memory_bytes += raw.memory_bytes();
                 commands.push(Invocation { spec, raw });
-                let fits = within(*bytes, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
+                let fits = within(*size, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
                 return fits.map_or_else(|error| self.fail(error), |()| Step::Queued);
             }
         }
@@ -139,7 +160,7 @@ impl Pipeline {
 
     fn fail(&mut self, error: CommandError) -> Step {
         if let Some(open) = &mut self.transaction {
-            *open = OpenTransaction { commands: None, bytes: 0 };
+            *open = OpenTransaction::default();
         }
         Step::Fail(error)
     }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -57,10 +57,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Ok(())
     }
 
-    /// Pauses if memory for replies is short. Else a pipeline would read large values at full speed, all to be refused.
-    pub(super) async fn back_off(&mut self) -> io::Result<()> {
-        let room = self.until(|socket| socket.output.lease.budget.is_half_free());
-        timeout(BUDGET_INTERVAL, room).await.unwrap_or(Ok(()))
+    /// Writes and reads while it waits for something else.
+    pub(super) async fn beside<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
+        let mut other = pin!(other);
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut other => return Ok(result),
+                // The pause lets a socket that has stopped reading look at its budget again.
+                moved = timeout(BUDGET_INTERVAL, self.until(|_| false)) => moved.unwrap_or(Ok(()))?,
+            }
+        }
+    }
+
+    /// Returns whether the client has sent bytes that are not parsed yet. Neither waits nor writes.
+    pub(super) async fn has_input(&mut self) -> io::Result<bool> {
+        if self.input.is_empty() {
+            let _ = poll_fn(|context| Poll::Ready(self.poll_read(context))).await?;
+        }
+        Ok(!self.input.is_empty())
     }
 
     fn has_room_for_replies(&self) -> bool {

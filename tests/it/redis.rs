@@ -13,6 +13,8 @@ mod generator;
 mod http;
 mod key_names;
 mod node;
+mod repeats;
+mod sizes;
 mod telemetry;
 
 use std::path::Path;

@@ -139,9 +139,10 @@ impl CommandSpec {
         COMMANDS.element_offset(self).expect("all commands are in the table")
     }
 
-    /// Whether the command needs a batch of its own. A scan does, because it takes long.
+    /// Whether the command needs a batch of its own. A scan does, because it takes long. A command such as `SELECT` does,
+    /// because the commands after it rely on it even if a write before it fails.
     pub(super) fn runs_alone(&self) -> bool {
-        self.access == Access::Scan || self.has(Flag::Alone)
+        self.access == Access::Scan || self.group == Group::Connection || self.has(Flag::Alone)
     }
 
     pub(super) fn call(&self, call: &mut Call) -> Result<Reply> {

@@ -42,7 +42,7 @@ pub(super) fn watch(call: &mut Call) -> Result<Reply> {
     lease.resize(watched.memory_bytes);
     if !lease.fits() {
         call.server.options.metrics.shared.refused_bodies.inc();
-        return Err(refusal("TRYAGAIN", "there is no room for so many watched keys (CAUSEWAY_MAX_BODIES_BYTES)"));
+        return Err(refusal("OOM", "there is no room for so many watched keys (CAUSEWAY_MAX_BODIES_BYTES)"));
     }
     watched.lease = Some(Arc::new(lease));
     Ok(OK)

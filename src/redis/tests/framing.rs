@@ -6,7 +6,7 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::encode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
-use crate::redis::framing::Parser;
+use crate::redis::framing::{Parser, Request, SizeLimit};
 
 const MAX_BYTES: usize = 1 << 10;
 
@@ -14,13 +14,15 @@ fn frame(words: impl IntoIterator<Item: Into<Vec<u8>>>) -> OwnedFrame {
     OwnedFrame::Array(words.into_iter().map(|word| OwnedFrame::BulkString(word.into())).collect())
 }
 
-/// Parses bytes that arrive in chunks of a size. An error is the last frame.
+/// Parses bytes that arrive in chunks of a size. A skipped command is null, and an error is the last frame.
 fn parse(bytes: &[u8], chunk_bytes: usize) -> Vec<OwnedFrame> {
     let (mut parser, mut frames) = (Parser::default(), Vec::new());
     for mut chunk in bytes.chunks(chunk_bytes) {
         while !chunk.is_empty() {
-            match parser.parse(&mut chunk, MAX_BYTES) {
-                Ok(command) => frames.extend(command.map(|command| frame(command.words()))),
+            match parser.parse(&mut chunk, SizeLimit { bytes: MAX_BYTES, skips: true }) {
+                Ok(None) => {}
+                Ok(Some(Request::Command(command))) => frames.push(frame(command.words())),
+                Ok(Some(Request::TooLarge)) => frames.push(OwnedFrame::Null),
                 Err(error) => return [frames, vec![OwnedFrame::Error(error.message.into())]].concat(),
             }
         }
@@ -48,6 +50,18 @@ proptest! {
     fn parsing_is_independent_of_chunk_size(text in r#"(\*[012]\r\n|\$1\r\na\r\n|\$2\r\n|\r\n|[a "'\\*$\n]){0,12}"#) {
         for chunk_bytes in 1..text.len() {
             prop_assert_eq!(parse(text.as_bytes(), chunk_bytes), parse(text.as_bytes(), usize::MAX));
+        }
+    }
+}
+
+#[test]
+fn a_large_command_is_skipped_however_its_bytes_are_split() {
+    let word = |bytes: usize| format!("${bytes}\r\n{}\r\n", "*1\r\n".repeat(bytes / 4));
+    for words in [vec![2_000], vec![4, 2_000, 0], vec![4; 300]] {
+        let large = format!("*{}\r\n{}", words.len(), words.into_iter().map(word).collect::<String>());
+        for chunk_bytes in [1, 7, usize::MAX] {
+            let frames = parse(format!("GET a\r\n{large}{large}GET b\r\n").as_bytes(), chunk_bytes);
+            assert_eq!(frames, [frame(["GET", "a"]), OwnedFrame::Null, OwnedFrame::Null, frame(["GET", "b"])]);
         }
     }
 }

@@ -17,13 +17,13 @@ use crate::support::random::Random;
 use crate::support::{PATIENCE, until};
 
 /// Opens a connection that buffers only a few bytes, so a finished write means that the server has read them.
-fn connect(server: &RedisServer) -> BufReader<DuplexStream> {
+pub(super) fn connect(server: &RedisServer) -> BufReader<DuplexStream> {
     let (server, (near, far)) = (server.clone(), duplex(1 << 10));
     tokio::spawn(async move { server.serve(far, pending()).await });
     BufReader::new(near)
 }
 
-async fn line(connection: &mut BufReader<DuplexStream>) -> String {
+pub(super) async fn line(connection: &mut BufReader<DuplexStream>) -> String {
     timeout(PATIENCE, connection.lines().next_line()).await.unwrap().unwrap().unwrap()
 }
 
@@ -76,7 +76,7 @@ async fn watched_keys_need_room_in_memory() {
     holder.write_all(command.as_bytes()).await.unwrap();
     assert_eq!(line(&mut holder).await, "+OK");
     let refusal = exchange(&server, command.as_bytes()).await;
-    assert!(refusal.starts_with("-TRYAGAIN"), "{refusal}");
+    assert!(refusal.starts_with("-OOM"), "{refusal}");
     holder.write_all(b"UNWATCH\n").await.unwrap();
     assert_eq!(line(&mut holder).await, "+OK");
     assert_eq!(exchange(&server, command.as_bytes()).await, "+OK\r\n");

@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::RedisNode;
-use super::client::{BINARY, assert_error, encode};
+use super::client::{BINARY, assert_error};
 use crate::support::api::send;
 use crate::support::sse::Events;
 use crate::support::until;
@@ -95,15 +95,14 @@ async fn both_ports_share_the_memory_for_bodies() {
     assert_eq!(write(LIMIT / 4).await, 200);
 
     // Open transactions take all the memory that the Redis port gets.
-    let command = encode(&format!("SET k {}", "v".repeat(LIMIT / 32)));
-    let hold = |_| {
-        let mut client = node.client();
-        client.call("MULTI");
-        client.send(&command);
-        (client.next_reply()? == "+QUEUED").then_some(client)
-    };
-    let holders: Vec<_> = (0..64).map_while(hold).collect();
-    assert!((32..64).contains(&holders.len()), "{}", holders.len());
+    let command = format!("MULTI; SET k {}", "v".repeat(LIMIT / 32));
+    let mut holders = Vec::new();
+    while node.process.api.metric(r#"causeway_overload_refusals_total{limit="bodies"}"#).await == Some(0.0) {
+        assert!(holders.len() < 64, "no connection has waited for memory");
+        holders.push(node.client());
+        holders.last_mut().unwrap().call(&command);
+    }
+    assert!(holders.len() >= 32, "{}", holders.len());
     assert_eq!(write(LIMIT / 4).await, 503, "together the ports would exceed the limit");
     assert_eq!(write(LIMIT / 16).await, 200, "the Redis port leaves room for HTTP");
 

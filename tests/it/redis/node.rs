@@ -129,8 +129,6 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
         assert_error(refusal, problem);
         assert_eq!([sum, size], [2 * round, 2]);
     }
-    client.expect_error(&format!("SET a {}", value.repeat(8)), "a command may have 8192 bytes");
-    assert_eq!(client.next_reply(), None);
 }
 
 #[tokio::test]
@@ -167,5 +165,9 @@ async fn a_node_stops_cleanly_with_open_connections() {
     });
     node.process.signal(Signal::TERM);
     assert!(node.process.ended().await.success());
-    assert_eq!(clients.map(|mut client| client.next_reply()), [const { None }; 4]);
+    let [idle, in_transaction, Some(waiting), in_command] = clients.map(|mut client| client.next_reply()) else {
+        panic!("WAIT has no reply")
+    };
+    assert_eq!([idle, in_transaction, in_command], [const { None }; 3]);
+    assert_error(&waiting, "has stopped waiting");
 }

@@ -158,7 +158,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
     let mut client = Client::connect(ports[0]);
     let replies = client.pipeline("HINCRBY h n 1; SADD s x; INCR n; SCARD s");
     let refusal = replies[1].as_str().unwrap();
-    assert!(refusal.starts_with("-TRYAGAIN") && refusal.contains("node 2"), "{refusal}");
+    assert!(refusal.starts_with("-ERR") && refusal.contains("node 2"), "{refusal}");
     assert_eq!([&replies[0], &replies[2], &replies[3]], [rounds + 1, rounds + 1, 0]);
 
     // Nothing has a new form yet, so 0.2.0 takes the backups and the directories.

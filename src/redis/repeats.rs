@@ -1,0 +1,44 @@
+//! Keeps libraries from running a write twice.
+//!
+//! Libraries send commands again by themselves:
+//!
+//! | library | repeats | after |
+//! |---|---|---|
+//! | go-redis | the whole pipeline | a lost connection; `READONLY`, `TRYAGAIN` or `LOADING` for its first command |
+//! | redis-client (Ruby) | the whole pipeline | a lost connection; `READONLY` as its first error |
+//! | redis-py | the whole pipeline | a lost connection; `LOADING` or `NOAUTH` |
+//! | ioredis, Lettuce | the commands without a reply | a lost connection |
+//!
+//! So a node never answers `TRYAGAIN` or `LOADING`, answers `READONLY` only in a pipeline of which no write runs, and does
+//! not close a connection in a pipeline that has written. The protocol does not mark the end of a pipeline. A node takes
+//! it to end when a reply is ready, and the client has sent nothing more.
+
+use super::error::{CommandError, Reach};
+
+/// What has happened to the writes of a connection's current pipeline.
+#[derive(Default, PartialEq, Eq)]
+pub(super) enum PipelineWrites {
+    #[default]
+    None,
+    /// One has run, or may have.
+    Ran,
+    /// One got this `READONLY`. The others get it too, even if the node takes writes again.
+    Refused(CommandError),
+}
+
+impl PipelineWrites {
+    pub(super) fn standing_refusal(&self) -> Option<CommandError> {
+        if let Self::Refused(refusal) = self { Some(refusal.clone()) } else { None }
+    }
+
+    /// Notes the error of a batch, and returns what the client gets.
+    pub(super) fn refuse(&mut self, error: CommandError) -> CommandError {
+        match (&self, error.code) {
+            (Self::Ran, "READONLY") => return CommandError { code: "ERR", ..error },
+            (Self::None, "READONLY") => *self = Self::Refused(error.clone()),
+            _ if error.reach == Reach::OutcomeUnknown => *self = Self::Ran,
+            _ => {}
+        }
+        error
+    }
+}

@@ -1,0 +1,88 @@
+//! The default limits admit what caches bring.
+
+use std::thread;
+
+use reqwest::Method;
+use serde_json::json;
+
+use super::client::{Client, encode};
+use super::{RedisNode, cluster, expect_everywhere};
+use crate::support::api::send;
+
+const MIB: usize = 1 << 20;
+const KEYS: usize = 100_000;
+
+#[tokio::test]
+async fn the_largest_key_and_value_pass_both_ports() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, key, value) = (node.client(), "é".repeat(4 << 10), "v".repeat(8 * MIB));
+    assert_eq!(client.call(&format!("SET {key} {value}; STRLEN {key}")), value.len());
+    assert!(node.process.api.read(&key).await == Some(value.clone()));
+    node.process.api.set(&key, &value.replace('v', "w")).await;
+    assert_eq!(client.call(&format!("GETRANGE {key} -2 -1")), "ww");
+    client.expect_error(&format!("APPEND {key} w"), "8388608 bytes in a value");
+    client.expect_error(&format!("SET {key}k v"), "8192 bytes in a key");
+}
+
+#[tokio::test]
+async fn large_values_have_fewer_siblings() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_SIBLINGS", "4")]).await;
+    let empty = node.process.api.get("/read?key=k").await;
+    let put = async |bytes| {
+        let request = node.process.api.request(Method::PUT, "/keys/k").body(vec![b'v'; bytes]);
+        send(request.header("causal-context", empty.header("causal-context").unwrap())).await.unwrap()
+    };
+    assert_eq!([put(2 * MIB).await.status, put(2 * MIB).await.status], [200, 200]);
+    assert_eq!(put(2 * MIB).await.json()["limit"], 2);
+    assert_eq!(put(MIB).await.status, 200);
+}
+
+/// Sends commands at once, and compares the bytes of their replies.
+fn expect_bytes(client: &mut Client, commands: &str, expected: &str) {
+    let mut replies = vec![0; expected.len()];
+    client.send(&encode(commands));
+    std::io::Read::read_exact(&mut client.stream, &mut replies).unwrap();
+    assert!(replies == expected.as_bytes(), "{commands:.40}: {:.200}", String::from_utf8_lossy(&replies));
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+async fn a_command_or_a_transaction_takes_100_000_keys() {
+    let (cluster, ports) = cluster(&[]).await;
+    let mut client = Client::connect(ports[0]);
+    let each = |before: &str, after: &str| -> String {
+        (0..KEYS).map(|at| format!("{before} :1:views.decorators.cache.cache_page.GET.{at:032}{after}")).collect()
+    };
+    client.call(&format!("MSET{}", each("", " v")));
+    expect_bytes(&mut client, &format!("MGET{}", each("", "")), &format!("*{KEYS}\r\n{}", "$1\r\nv\r\n".repeat(KEYS)));
+    expect_everywhere(&cluster, ports, "DBSIZE", json!([KEYS])).await;
+    let replies = format!("+OK\r\n{}*{KEYS}\r\n{}", "+QUEUED\r\n".repeat(KEYS), ":1\r\n".repeat(KEYS));
+    expect_bytes(&mut client, &format!("MULTI; {}EXEC", each("DEL", "; ")), &replies);
+    expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
+    client.call(&format!("MSET{}", each("", " v")));
+    assert_eq!(client.call(&format!("DEL{}", each("", ""))), KEYS);
+    client.expect_error(&format!("DEL k{}", each("", "")), "CAUSEWAY_MAX_ENTRIES");
+}
+
+#[tokio::test]
+#[ignore = "a flood"]
+async fn a_flood_of_the_largest_values_fits_the_memory_of_a_container() {
+    const CLIENTS: usize = 40;
+    const ROUNDS: usize = 3;
+    let ((cluster, ports), value) = (cluster(&[]).await, "v".repeat(8 * MIB));
+    thread::scope(|scope| {
+        for number in 0..CLIENTS {
+            let (mut client, value) = (Client::connect(ports[number % 2]), &value);
+            scope.spawn(move || {
+                let replies = format!("+OK\r\n${}\r\n{value}\r\n", value.len());
+                for key in (0..ROUNDS).map(|round| format!("{number}/{round}")) {
+                    expect_bytes(&mut client, &format!("SET {key} {value}; GET {key}"), &replies);
+                }
+            });
+        }
+    });
+    expect_everywhere(&cluster, ports, "DBSIZE", json!([CLIENTS * ROUNDS])).await;
+    let peaks: Vec<_> = cluster.nodes.iter().map(|node| node.most_memory() / MIB).collect();
+    eprintln!("peak memory of the nodes: {peaks:?} MiB");
+    assert!(peaks.iter().all(|peak| *peak < 1_024), "{peaks:?}");
+}
