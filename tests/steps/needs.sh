@@ -45,6 +45,14 @@ need_nextest() {
   PATH=$PATH:$(tests/cargo-tool cargo-nextest 0.9.143)
 }
 
+need_haproxy() { # only unpacks Debian's package, which would start a service
+  if command -v haproxy >/dev/null; then return; fi
+  need_packages liblua5.3-0 libopentracing-c-wrapper0
+  as_root apt-get -qq update
+  (cd "$scratch" && apt-get -qq download haproxy && dpkg-deb --extract haproxy_*.deb haproxy) || fail "could not get Debian's haproxy"
+  install -D "$scratch/haproxy/usr/sbin/haproxy" "$target/tools/haproxy"
+}
+
 need_kubectl() {
   command -v kubectl >/dev/null || PATH=$PATH:$(tests/debian-next kubectl)/usr/bin
 }

@@ -38,7 +38,7 @@ impl Kind {
     /// A header that goes with every problem of this kind.
     pub(crate) fn header(self) -> Option<(HeaderName, HeaderValue)> {
         match self {
-            Self::ContextNotReached | Self::Overloaded | Self::Draining | Self::Stopping => {
+            Self::ContextNotReached | Self::Overloaded | Self::CatchingUp | Self::Draining | Self::Stopping => {
                 Some((RETRY_AFTER, HeaderValue::from_static("1")))
             }
             // Somebody has to free space first.

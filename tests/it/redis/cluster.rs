@@ -1,5 +1,8 @@
 //! Three processes, one of which is cut off for a while.
 
+mod balancer;
+mod readiness;
+
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -1,0 +1,255 @@
+//! What a node says of itself while it is behind, cut off, draining or read-only, and which writes it takes alone.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::operations::commands::{Run, ask};
+use crate::redis::client::{Client, encode};
+use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, with_port};
+use crate::support::api::Api;
+use crate::support::cluster::Cluster;
+use crate::support::process::{Launch, causeway};
+use crate::support::{free_ports, until};
+
+/// With this setting, a node gets the ops of a stopped peer from nobody, and so stays behind.
+pub(super) const NO_FORWARDING: (&str, &str) = ("CAUSEWAY_FORWARD_AFTER_MS", "600000");
+
+pub(super) async fn until_state(api: &Api, state: &str) {
+    until(async || (api.status().await["state"] == state).then_some(()), async || api.status().await.to_string()).await;
+}
+
+/// Restarts a node with an empty directory.
+async fn replace(cluster: &mut Cluster, node: usize) {
+    cluster.nodes[node].crash();
+    std::fs::remove_dir_all(cluster.launches[node].data_dir(node as u32)).unwrap();
+    cluster.restart(node).await;
+}
+
+fn back_up(port: u16, options: &[&str]) -> Run {
+    let directory = TempDir::new().unwrap();
+    ask(port, &[&["backup", directory.path().join("backup").to_str().unwrap()], options].concat())
+}
+
+fn healthcheck(port: u16, options: &[&str]) -> Run {
+    let mut command = causeway();
+    command.arg("healthcheck").args(options).env("CAUSEWAY_LISTEN", format!("127.0.0.1:{port}"));
+    Run::of(command, b"")
+}
+
+/// Checks all that the Redis port says of the node's role.
+fn expect_role(mut client: Client, state: &str, link: Option<&str>) {
+    let [pong, info, role, hello] = &client.pipeline("PING; INFO; ROLE; HELLO 3")[..] else { panic!() };
+    let info = info.as_str().unwrap();
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    assert_eq!(info.contains("role:master"), link.is_none(), "{info}");
+    assert_eq!((pong, field("loading"), field("causeway_state")), (&json!("+PONG"), Some("0"), Some(state)));
+    let offset: u64 = field("master_repl_offset").unwrap().parse().unwrap();
+    let (expected, in_hello) = match link {
+        None => (json!(["master", offset, []]), "master"),
+        Some(link) => (json!(["slave", "?", 0, link, offset]), "replica"),
+    };
+    assert_eq!((role, field("role"), &hello["role"]), (&expected, expected[0].as_str(), &json!(in_hello)));
+}
+
+/// Checks all that HTTP and the commands say of a node that is catching up, or else serving.
+async fn expect_catching_up(api: &Api, port: u16, is_catching_up: bool) {
+    for path in ["/read?key=session", "/keys", "/conflicts"] {
+        assert_eq!(api.get(path).await.header("causeway-catching-up"), is_catching_up.then_some("1"), "{path}");
+    }
+    let (status, strict) = (api.status().await, api.get("/readyz/strict").await);
+    assert_eq!(status["caught_up"], !is_catching_up);
+    assert_eq!(status["state"], if is_catching_up { "catching-up" } else { "serving" });
+    healthcheck(port, &[]).printed();
+    if is_catching_up {
+        assert_eq!((strict.status, &strict.json()["type"]), (503, &json!("/problems/catching-up")));
+        assert!(healthcheck(port, &["--strict"]).failed(1).contains("catching-up"));
+        assert_eq!(api.get("/backup").await.json()["type"], "/problems/catching-up");
+    } else {
+        assert_eq!(strict.status, 200);
+        healthcheck(port, &["--strict"]).printed();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_says_that_it_is_behind_until_it_has_caught_up_under_load() {
+    let (mut cluster, ports) = cluster(&[NO_FORWARDING]).await;
+    cluster.api(1).set("session", "ann").await;
+    cluster.until_converged().await;
+    cluster.nodes[1].crash();
+    replace(&mut cluster, 2).await;
+    let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
+    expect_catching_up(&api, port, true).await;
+    expect_role(Client::connect(ports[2]), "catching-up", Some("sync"));
+    Client::connect(ports[2]).expect("GET session; SET own 1", json!([null, "+OK"]));
+
+    // `--force` only replaces files, and backup jobs pass it.
+    assert!(back_up(port, &["--force"]).failed(3).contains("--allow-behind"));
+    let allowed = back_up(port, &["--allow-behind"]);
+    assert!(allowed.out.contains(": 1 key, ") && allowed.err.contains("may lack data"), "{allowed:?}");
+
+    let (writer, has_caught_up) = (cluster.api(0).clone(), AtomicBool::new(false));
+    let load = async {
+        while !has_caught_up.load(Ordering::SeqCst) {
+            writer.set("load", "v").await;
+        }
+    };
+    let catch_up = async {
+        cluster.restart(1).await;
+        until_state(&api, "serving").await;
+        has_caught_up.store(true, Ordering::SeqCst);
+    };
+    tokio::join!(load, catch_up);
+    assert_eq!(api.read("session").await.as_deref(), Some("ann"));
+    cluster.until_converged().await;
+    expect_catching_up(&api, port, false).await;
+    expect_role(Client::connect(ports[2]), "serving", None);
+    assert!(back_up(port, &[]).printed().contains(": 3 keys, "));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delete_after_a_restart_waits_for_the_missed_write() {
+    let (mut cluster, ports) = cluster(&[]).await;
+    cluster.nodes[2].crash();
+    Client::connect(ports[0]).call("SET session ann");
+    cluster.cut_off(2);
+    let before_start = Instant::now();
+    cluster.restart(2).await;
+    let mut client = Client::connect(ports[2]);
+    client.send(&encode("DEL session"));
+    cluster.api(2).status().await;
+    cluster.heal();
+    let deleted = client.reply();
+    // On a busy machine, the wait may be over before the write arrives.
+    assert!(deleted == 1 || before_start.elapsed() >= Duration::from_secs(2), "{deleted}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
+    let log_bytes = SHORT_LOG_BYTES.to_string();
+    let slow = [("CAUSEWAY_LOG_MAX_BYTES", &*log_bytes), ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")];
+    let (mut cluster, ports) = cluster(&slow).await;
+    let (mut client, value) = (Client::connect(ports[0]), "v".repeat(8 << 10));
+    (0..1_000).for_each(|key| drop(client.call(&format!("SET {key} {value}"))));
+    cluster.until_converged().await;
+    for node in 0..2 {
+        cluster.api(node).until_trimmed(SHORT_LOG_BYTES).await;
+    }
+    replace(&mut cluster, 2).await;
+    let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
+    // The transfer outlasts the time for which a node waits for a silent peer.
+    let progress = async || {
+        assert_eq!(api.get("/read?key=0").await.header("causeway-catching-up"), Some("1"));
+        let status = api.status().await;
+        assert_eq!(status["state"], "catching-up");
+        status["catching_up"]["bytes"].as_u64().filter(|bytes| *bytes > 140_000)
+    };
+    until(progress, async || api.status().await.to_string()).await;
+    expect_catching_up(&api, port, true).await;
+
+    cluster.nodes[1].crash();
+    cluster.launches[0] = cluster.launches[0].clone().with("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "0");
+    cluster.restart(0).await;
+    api.until_reads("999", &value).await;
+    until_state(&api, "serving").await;
+    assert_eq!(api.status().await["keys"], 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn node_whose_packets_vanish_becomes_ready() {
+    let (mut cluster, ports) = cluster(&[]).await;
+    cluster.api(2).set("own", "1").await;
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    cluster.restart(2).await;
+    Client::connect(ports[2]).expect("GET own", json!(["1"]));
+    let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
+    until_state(&api, "serving").await;
+    expect_catching_up(&api, port, false).await;
+    back_up(port, &[]).printed();
+
+    // The node reaches its peers and sees what it lacks, but they can't send it.
+    cluster.api(0).set("session", "ann").await;
+    cluster.nodes[2].crash();
+    (0..2).for_each(|peer| cluster.links[&(2, peer)].heal());
+    cluster.restart(2).await;
+    let is_stalled = async || api.get("/backup").await.body.contains("does not send them").then_some(());
+    until(is_stalled, async || api.status().await.to_string()).await;
+    assert_eq!(api.get("/readyz/strict").await.status, 200);
+    assert_eq!(api.get("/read?key=session").await.header("causeway-catching-up"), Some("1"));
+    assert_eq!(api.status().await["caught_up"], false);
+    cluster.heal();
+    api.until_reads("session", "ann").await;
+    until(async || (api.get("/backup").await.status == 200).then_some(()), async || "still refused".into()).await;
+}
+
+/// Starts node 0 of three. Nothing listens at the addresses of the others.
+async fn without_peers(data: &Path) -> RedisNode {
+    let (directory, [http, port, one, two]) = (TempDir::new().unwrap(), free_ports());
+    let launch = with_port(Launch::by_arguments(directory.path(), 0, http, &[http, one, two]), port);
+    let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap());
+    RedisNode { process: launch.start_ready().await, launch, port, _directory: directory }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
+    let data = TempDir::new().unwrap();
+    let node = without_peers(data.path()).await;
+    let (api, port) = (&node.process.api, node.launch.port);
+    assert!(back_up(port, &[]).failed(3).contains("not caught up"));
+    until_state(api, "serving").await;
+    expect_catching_up(api, port, false).await;
+    expect_role(node.client(), "serving", None);
+    let refusal = api.get("/backup").await;
+    assert_eq!((refusal.header("retry-after"), &refusal.json()["type"]), (Some("1"), &json!("/problems/catching-up")));
+    assert!(refusal.body.contains("is empty"), "{}", refusal.body);
+    assert_eq!(api.get("/backup?allow_behind=true").await.status, 200);
+    assert_eq!(api.get("/backup?allow_behind=yes").await.json()["type"], "/problems/bad-parameter");
+}
+
+async fn expect_all_kinds_of_writes(node: &RedisNode) {
+    node.process.api.write(json!({"values": {"lease": "v"}, "ttl": 60})).await;
+    let replies = json!(["+OK", 1, 1, 1]);
+    node.client().expect("SET session ann EX 60; INCR visits; HSET cart tea 1; SADD tags new", replies);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_node_takes_all_writes_without_peers() {
+    let data = TempDir::new().unwrap();
+    expect_all_kinds_of_writes(&without_peers(data.path()).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_node_takes_all_writes_without_peers() {
+    let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
+    source.client().call("SET plain text");
+    let [file, data] = ["backup", "data"].map(|name| directory.path().join(name));
+    ask(source.launch.port, &["backup", file.to_str().unwrap()]).printed();
+    let mut restore = causeway();
+    restore.arg("restore").arg(file).args(["--node-id", "0", "--data-dir"]).arg(&data);
+    Run::of(restore, b"").printed();
+    expect_all_kinds_of_writes(&without_peers(&data).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn draining_or_full_node_is_no_master_and_answers_reads() {
+    let (mut cluster, ports) = cluster(&[]).await;
+    Client::connect(ports[0]).call("SET session ann");
+    cluster.nodes[0].drain();
+    cluster.launches[1] = cluster.launches[1].clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string());
+    cluster.nodes[1].crash();
+    cluster.nodes[1] = cluster.launches[1].start();
+    until(async || TcpStream::connect(("127.0.0.1", ports[1])).ok(), async || cluster.nodes[1].log()).await;
+    for (node, state) in [(0, "draining"), (1, "read-only")] {
+        expect_role(Client::connect(ports[node]), state, Some("none"));
+        assert_eq!(Client::connect(ports[node]).call("GET session"), "ann");
+        assert_eq!(cluster.api(node).status().await["state"], state);
+        assert_eq!(cluster.api(node).get("/readyz/strict").await.body, cluster.api(node).get("/readyz").await.body);
+    }
+}
