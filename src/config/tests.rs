@@ -52,7 +52,7 @@ fn only_id_and_peers_are_required() {
     assert_eq!(config.data_dir, PathBuf::from("causeway-data/0"));
     assert_eq!(config.log_format, LogFormat::Json);
     let limits =
-        Limits { key_bytes: 1 << 10, value_bytes: 1 << 20, request_bytes: 8 << 20, entries: 10_000, siblings: 64 };
+        Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 100_000, siblings: 64 };
     assert_eq!(config.limits, limits);
     let replication = Replication {
         forward_after_ms: 500,
@@ -95,7 +95,7 @@ fn later_sources_override_earlier_ones() {
     add(&mut input, "CAUSEWAY_PEERS", "6=http://a:1");
     let config = load(&input).unwrap();
     assert_eq!((config.node, config.cluster.as_str()), (NodeId(6), "of-the-file"));
-    assert_eq!((config.limits.entries, config.limits.siblings, config.limits.key_bytes), (8, 9, 1_024));
+    assert_eq!((config.limits.entries, config.limits.siblings, config.limits.key_bytes), (8, 9, 8_192));
 
     input.arguments = arguments("7", "9000", "9000,9001").arguments;
     let config = load(&input).unwrap();

@@ -165,8 +165,8 @@ def test_refusals_have_their_types(shared: Cluster, key: str) -> None:
     with Client(shared.urls[0]) as client:
         session = client.session()
         with pytest.raises(TooLarge) as large:
-            session.set({"k" * 2000: "v"})
-        assert (large.value.type, large.value.members["limit"]) == ("/problems/key-too-long", 1024)
+            session.set({"k" * 9000: "v"})
+        assert (large.value.type, large.value.members["limit"]) == ("/problems/key-too-long", 8192)
         # It is refused before all of it is sent.
         with pytest.raises(TooLarge, match="/problems/request-too-large"):
             session.set({key: "x" * (16 << 20)})

@@ -244,9 +244,9 @@ async fn node_is_chosen_by_option_or_environment() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refusal_prints_the_error_of_the_node() {
     let (_node, port, _directory) = alone().await;
-    let message = ask(port, &["set", &format!("{}=value", "k".repeat(2000))]).failed(3);
+    let message = ask(port, &["set", &format!("{}=value", "k".repeat(9000))]).failed(3);
     assert!(message.contains(&format!("http://127.0.0.1:{port}/set answered 413: A key is too long: ")), "{message}");
-    assert!(message.contains("1024"), "{message}");
+    assert!(message.contains("8192"), "{message}");
     let message = ask(port, &["get", "key", "--context", "nonsense"]).failed(3);
     assert!(message.contains("answered 400: Not a causal context: "), "{message}");
     let message = ask(port, &["set", "key", "value", "--acks", "9"]).failed(3);

@@ -241,7 +241,8 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- {}\n{}", self.log_path.display(), self.log());
+            // The directory may be gone already, and a second panic would end all tests.
+            eprintln!("--- {}\n{}", self.log_path.display(), fs::read_to_string(&self.log_path).unwrap_or_default());
         }
     }
 }

@@ -104,8 +104,8 @@ async fn refusals_have_kind_and_problem_type() {
     let told = |kind, name: &str| (Some(kind), Some(format!("/problems/{name}")));
     let error = session.set("", "v").await.unwrap_err();
     assert_eq!(kind(error), told(ProblemKind::BadRequest, "empty-key"));
-    let error = session.set("k", "v".repeat(2 << 20)).await.unwrap_err();
-    assert_eq!(error.problem().unwrap().limit(), Some(1 << 20));
+    let error = session.set("k", "v".repeat(9 << 20)).await.unwrap_err();
+    assert_eq!(error.problem().unwrap().limit(), Some(8 << 20));
     assert_eq!(kind(error), told(ProblemKind::TooLarge, "value-too-long"));
     let named = || WriteOptions::new().idempotency_key("order-4711");
     let first = session.write(Values::new().set("k", "1"), named()).await.unwrap();
