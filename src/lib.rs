@@ -16,5 +16,6 @@ pub mod security;
 pub mod signals;
 pub mod storage;
 pub mod text;
+mod usage;
 
 pub use causeway_protocol::{causality, format, replica, types};

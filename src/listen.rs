@@ -18,6 +18,8 @@ mod workers;
 mod write_deadline;
 
 use std::future::pending;
+use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +99,14 @@ const LINGER_BYTES: u64 = 64 * 1024 * 1024;
 /// How many connections can get a refusal at a time. Beyond that, a connection is closed without an answer.
 const MAX_REFUSALS: usize = 256;
 
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Endpoints {
+    pub remote: SocketAddr,
+    pub local: SocketAddr,
+    pub descriptor: RawFd,
+}
+
 /// What a listener speaks on its connections.
 pub trait WireProtocol: Clone + Send + Sync + 'static {
     /// Returns the only answer on a connection that is not served.
@@ -106,6 +116,7 @@ pub trait WireProtocol: Clone + Send + Sync + 'static {
     fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        endpoints: Endpoints,
         closing: impl Future<Output = ()> + Send,
     ) -> impl Future<Output = ()> + Send;
 }
@@ -207,13 +218,17 @@ impl<P: WireProtocol> Server<P> {
 
     /// Serves requests until either side ends the connection, this node stops, or the TLS configuration is replaced.
     async fn serve(mut self, mut stream: impl Connection, replaced: impl Future<Output = ()> + Send) {
+        let socket = &stream.transport().stream;
+        // An error means that the client is gone.
+        let (Ok(remote), Ok(local)) = (socket.peer_addr(), socket.local_addr()) else { return };
+        let endpoints = Endpoints { remote, local, descriptor: socket.as_raw_fd() };
         let closing = async {
             tokio::select! {
                 _ = self.stopping.wait_for(|stop| *stop) => {}
                 () = replaced => {}
             }
         };
-        self.protocol.serve(&mut stream, closing).await;
+        self.protocol.serve(&mut stream, endpoints, closing).await;
         if stream.transport().is_stuck {
             // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
             let _ = stream.transport().stream.set_zero_linger();

@@ -115,7 +115,7 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
     }
     if let Some((listener, redis)) = redis {
         let options = options("redis", tls.clients(), max_connections(config.redis_max_connections, all_wanted));
-        let server = RedisServer::new(node.clone(), redis);
+        let server = RedisServer::new(node.clone(), redis, &options);
         servers.push(tokio::spawn(listen::serve_protocol(listener, server, options, shutdown())));
     }
     let options = options("clients", tls.clients(), http_connections);

@@ -1,13 +1,14 @@
 //! The fuzz target `redis`, which needs the server.
 
 use std::future::pending;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use causeway::budget::Budget;
 use causeway::causality::NodeId;
-use causeway::listen::WireProtocol;
+use causeway::listen::{Endpoints, ListenOptions, WireProtocol};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
 use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replica::{ReplicaOptions, Seed};
@@ -25,6 +26,10 @@ pub const WIDE: RedisLimits = RedisLimits {
 };
 const NARROW: RedisLimits =
     RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, answer_bytes: 256 };
+
+/// The ends of a connection that has no socket.
+pub const IN_MEMORY: Endpoints = Endpoints { remote: NOWHERE, local: NOWHERE, descriptor: -1 };
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// Sends bytes to a new node on one connection. The first byte selects the limits, and where the bytes are split. No
 /// command panics, and afterwards another client can delete all keys and write.
@@ -48,7 +53,7 @@ pub fn redis(input: &[u8]) {
 /// Serves one connection until its bytes end, and returns the replies.
 pub async fn exchange(server: &RedisServer, bytes: impl AsyncRead + Unpin + Send) -> String {
     let mut replies = Vec::new();
-    server.serve(join(bytes, &mut replies), pending()).await;
+    server.serve(join(bytes, &mut replies), IN_MEMORY, pending()).await;
     String::from_utf8_lossy(&replies).into_owned()
 }
 
@@ -60,7 +65,8 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
     let registry = Registry::new();
     let metrics = RedisMetrics::register(&registry, RequestMetrics::register(&registry));
     let clients = Default::default();
-    RedisServer::new(node, RedisOptions { limits, bodies, answers, port: 0, clients, sampler: None, metrics })
+    let options = RedisOptions { limits, bodies, answers, port: 0, clients, sampler: None, metrics };
+    RedisServer::new(node, options, &ListenOptions::default())
 }
 
 fn node(directory: &Path) -> RunningNode {

@@ -9,7 +9,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 
-use super::{ConnectionRefusal, ListenOptions, ListenerEnd, WireProtocol, close_unread, serve_protocol};
+use super::{ConnectionRefusal, Endpoints, ListenOptions, ListenerEnd, WireProtocol, close_unread, serve_protocol};
 
 /// The read buffer of a connection: limits the memory that a client takes if it sends faster than its handler reads.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -65,6 +65,7 @@ impl WireProtocol for Http {
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        _: Endpoints,
         closing: impl Future<Output = ()> + Send,
     ) {
         let service = service_fn(|request| close_unread::answer(self.router.clone(), request));

@@ -13,6 +13,7 @@ use super::error::{CommandError, Reach, Result, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
+use super::stats::BatchStats;
 use super::{RedisLimits, ServerState};
 use crate::causality::Dot;
 use crate::node::KeyReader;
@@ -90,10 +91,12 @@ impl CommandBatch {
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
         let (keys, replies) = (Keyspace::new(records, limits, reader.now), ReplyBuffer::new(answer_bytes));
-        let mut runner = StepRunner { server: &server, session, keys, reader, replies, memory };
+        let stats = BatchStats::new(&server.stats);
+        let mut runner = StepRunner { server: &server, session, keys, reader, replies, memory, stats };
         // On a writer thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
-        let StepRunner { session, keys, replies, memory, .. } = runner;
+        let StepRunner { session, keys, replies, memory, stats, .. } = runner;
+        stats.finish();
         Ok((BatchOutcome { finished, replies, session, dot: None, _memory: memory }, keys.into_changes()?))
     }
 }
@@ -110,6 +113,7 @@ struct StepRunner<'a> {
     reader: &'a KeyReader<'a>,
     replies: ReplyBuffer,
     memory: ReplyMemory,
+    stats: BatchStats<'a>,
 }
 
 impl StepRunner<'_> {
@@ -152,10 +156,13 @@ impl StepRunner<'_> {
     }
 
     fn command(&mut self, Invocation { spec, raw }: &Invocation, transaction: Option<Instant>) -> Result<()> {
-        let Self { server, session, keys, reader, replies, memory } = self;
+        let Self { server, session, keys, reader, replies, memory, stats } = self;
         let mut args = raw.words();
         args.next();
-        match spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction }) {
+        stats.begin(spec, keys);
+        let result = spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction });
+        stats.end(spec, keys);
+        match result {
             Ok(_) if session.flushed_through.is_some() => {}
             Ok(reply) => {
                 // A reply needs its room before its values are copied.

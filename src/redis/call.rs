@@ -27,6 +27,7 @@ pub(super) struct ClientSession {
     pub(super) resp: Resp,
     pub(super) database: usize,
     pub(super) name: Option<Arc<str>>,
+    pub(super) library: Option<Arc<ClientLibrary>>,
     pub(super) is_authenticated: bool,
     /// `None` before `AUTH`, and on a node without tokens.
     pub(super) grant: Option<Arc<Grant>>,
@@ -34,6 +35,13 @@ pub(super) struct ClientSession {
     pub(super) last_write: Option<Dot>,
     /// Set while a flush takes several ops: the last key that it has passed.
     pub(super) flushed_through: Option<Key>,
+}
+
+/// What a library says about itself.
+#[derive(Clone, Default)]
+pub(super) struct ClientLibrary {
+    pub(super) name: String,
+    pub(super) version: String,
 }
 
 #[derive(Clone, Default)]
@@ -117,6 +125,10 @@ impl<'a> Call<'a, '_> {
     pub(super) fn key_in(&self, database: usize, name: &'a [u8]) -> Result<Cow<'a, str>> {
         let key = stored_key(database, name);
         self.check_covered(&key, "the key").map(|()| key)
+    }
+
+    pub(super) fn has(&self, scope: Scope) -> bool {
+        self.session.grant.as_ref().is_none_or(|grant| grant.has(scope))
     }
 
     /// Refuses a key or a prefix that the token does not cover.

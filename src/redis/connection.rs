@@ -4,7 +4,6 @@ use std::io;
 use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::maybe_done;
@@ -14,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::batch::{self, BatchOutcome, CommandBatch};
 use super::call::ClientSession;
+use super::clients::ClientEntry;
 use super::commands::{Flag, wait_for_peers};
 use super::error::{CommandError, Reach, Result, Shortage, coded, error};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory, ReplyMemory};
@@ -35,7 +35,8 @@ const LOST_TOKEN: &str = "the token was removed or changed: connect again";
 
 pub(super) struct RedisConnection<'a, S> {
     server: &'a Arc<ServerState>,
-    socket: Socket<S>,
+    client: &'a ClientEntry,
+    socket: Socket<'a, S>,
     pipeline: Pipeline,
     writes: PipelineWrites,
     session: ClientSession,
@@ -45,13 +46,14 @@ pub(super) struct RedisConnection<'a, S> {
 }
 
 impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
-    pub(super) fn new(server: &'a Arc<ServerState>, stream: S) -> Self {
+    pub(super) fn new(server: &'a Arc<ServerState>, client: &'a ClientEntry, stream: S) -> Self {
         Self {
             server,
-            socket: Socket::new(server, stream),
+            client,
+            socket: Socket::new(server, client, stream),
             pipeline: Pipeline::new(server.options.limits.request_bytes),
             writes: PipelineWrites::None,
-            session: ClientSession::new(server.connections.fetch_add(1, Ordering::Relaxed) + 1, server),
+            session: ClientSession::new(client.id, server),
             memory: CommandMemory::new(&server.options),
             deadline: None,
         }
@@ -80,7 +82,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     async fn next_steps(&mut self) -> io::Result<Vec<Step>> {
         let is_authenticated = self.session.is_authenticated;
         self.socket.is_trusted = is_authenticated;
-        self.memory.resize(self.pipeline.memory_bytes());
+        self.count_memory(&[]);
         if !self.until_input().await? {
             return Ok(vec![self.pipeline.end(error("the client took too long for AUTH or for a command"))]);
         }
@@ -97,8 +99,20 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         }
         self.pipeline.has_ended |= self.socket.has_ended && self.socket.input.is_empty();
         self.deadline.take_if(|_| is_authenticated && !steps.is_empty());
-        self.memory.resize(self.pipeline.memory_bytes() + steps.iter().map(Step::memory_bytes).sum::<usize>());
+        self.count_memory(&steps);
         Ok(steps)
+    }
+
+    /// Counts the pipeline and the steps that will run, in the budget and for `CLIENT LIST`.
+    fn count_memory(&mut self, steps: &[Step]) {
+        let running = steps.iter().map(Step::memory_bytes).sum();
+        self.memory.resize(self.pipeline.memory_bytes() + running);
+        let mut activity = self.client.activity();
+        self.pipeline.describe(&mut activity);
+        activity.buffers.running = running;
+        if !steps.is_empty() {
+            activity.active = Instant::now().into_std();
+        }
     }
 
     /// Returns whether the client has sent something, or has ended, in time.
@@ -159,15 +173,19 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
 
     /// Waits for what the step asks for. Returns `false` if the connection is closing first.
     async fn wait_before(&mut self, step: &Step, closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<bool> {
-        match step {
-            Step::Command(command) if command.spec.has(Flag::WaitsForPeers) => tokio::select! {
-                biased;
-                () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(true),
-                ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| true),
-                () = closing => Ok(false),
-            },
-            _ => Ok(true),
+        let Step::Command(command) = step else { return Ok(true) };
+        if !command.spec.has(Flag::WaitsForPeers) {
+            return Ok(true);
         }
+        self.client.activity().is_blocked = true;
+        let goes_on = tokio::select! {
+            biased;
+            () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(true),
+            ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| true),
+            () = closing => Ok(false),
+        };
+        self.client.activity().is_blocked = false;
+        goes_on
     }
 
     /// Returns how many of the steps are finished.
@@ -226,6 +244,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     }
 
     fn send(&mut self, steps: &[Step], replies: ReplyBuffer) {
+        self.client.activity().session.clone_from(&self.session);
         self.server.options.metrics.answered(steps, &replies.errors);
         self.socket.output.push(replies.bytes);
     }

@@ -14,6 +14,7 @@
 
 mod batch;
 mod call;
+mod clients;
 mod commands;
 mod connection;
 mod cursors;
@@ -26,23 +27,25 @@ mod pipeline;
 mod repeats;
 mod reply;
 mod socket;
+mod stats;
 mod telemetry;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use opentelemetry_sdk::trace::Sampler;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 
+use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::memory::Waitlists;
+use self::stats::ServerStats;
 use crate::budget::Budget;
-use crate::listen::{ConnectionRefusal, WireProtocol};
+use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
 use crate::node::NodeHandle;
 use crate::security::auth::ClientAccess;
 pub use telemetry::RedisMetrics;
@@ -89,20 +92,29 @@ struct ServerState {
     cursors: ScanCursors,
     scans: Semaphore,
     waitlists: Waitlists,
-    /// The number of connections since the start.
-    connections: AtomicU64,
+    clients: ClientRegistry,
+    stats: ServerStats,
+    max_connections: usize,
+    listener: ListenerMetrics,
+    /// Tells monitors that the process is a new one.
+    run_id: u128,
     started: Instant,
 }
 
 impl RedisServer {
-    pub fn new(node: NodeHandle, options: RedisOptions) -> Self {
+    /// `listener` has the options with which the server will be served.
+    pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
         Self(Arc::new(ServerState {
             node,
             options,
             cursors: ScanCursors::new(),
             scans: Semaphore::new(MAX_SCANS),
             waitlists: Waitlists::default(),
-            connections: AtomicU64::new(0),
+            clients: ClientRegistry::default(),
+            stats: ServerStats::new(),
+            max_connections: listener.max_connections,
+            listener: listener.metrics.clone(),
+            run_id: fastrand::u128(..),
             started: Instant::now(),
         }))
     }
@@ -122,9 +134,11 @@ impl WireProtocol for RedisServer {
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        endpoints: Endpoints,
         closing: impl Future<Output = ()> + Send,
     ) {
+        let registration = self.0.clients.register(endpoints);
         // An error means that the client is gone or too slow. A log line for each would flood the log.
-        let _ = RedisConnection::new(&self.0, stream).serve(closing).await;
+        let _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing).await;
     }
 }

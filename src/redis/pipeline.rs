@@ -1,5 +1,6 @@
 //! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
 
+use super::clients::ClientActivity;
 use super::commands::{self, CommandSpec, Flag};
 use super::error::{CommandError, Result, coded, error, over_limit, within};
 use super::framing::{Parser, RawCommand, Request, SizeLimit};
@@ -59,13 +60,14 @@ pub(super) struct Pipeline {
     parser: Parser,
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
+    last_command: Option<&'static str>,
     /// Whether the connection ends after the steps that were returned.
     pub(super) has_ended: bool,
 }
 
 impl Pipeline {
     pub(super) fn new(request_bytes: usize) -> Self {
-        Self { parser: Parser::default(), transaction: None, request_bytes, has_ended: false }
+        Self { parser: Parser::default(), transaction: None, request_bytes, last_command: None, has_ended: false }
     }
 
     /// Returns the memory of the commands that are not steps yet.
@@ -112,6 +114,15 @@ impl Pipeline {
         steps
     }
 
+    /// Notes the state of the pipeline for `CLIENT LIST`.
+    pub(super) fn describe(&self, activity: &mut ClientActivity) {
+        let open = self.transaction.as_ref();
+        activity.command = self.last_command;
+        activity.queued = open.map(|open| open.commands.as_ref().map_or(0, Vec::len));
+        activity.buffers.queued = open.map_or(0, |open| open.memory_bytes);
+        activity.buffers.incomplete = self.parser.memory_bytes();
+    }
+
     /// Drops what is unfinished, and returns the connection's last step.
     pub(super) fn end(&mut self, error: CommandError) -> Step {
         *self = Self { has_ended: true, ..Self::new(self.request_bytes) };
@@ -132,6 +143,7 @@ impl Pipeline {
             }
             Err(error) => return self.fail(error),
         };
+        self.last_command = Some(spec.name);
         match &mut self.transaction {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}

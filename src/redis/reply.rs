@@ -42,6 +42,7 @@ impl Reply {
         const FRAMING_BYTES: usize = 13;
         let content = match self {
             Self::Bulk(bytes) => bytes.len(),
+            Self::Verbatim(text) => text.len(),
             Self::Array(items) | Self::Set(items) => items.iter().map(Self::estimated_bytes).sum(),
             Self::Map(pairs) => pairs.iter().flat_map(|(name, value)| [name, value]).map(Self::estimated_bytes).sum(),
             _ => 0,

@@ -16,7 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 
 use super::ServerState;
+use super::clients::ClientEntry;
 use super::memory::{ALLOWANCE_BYTES, compact};
+use super::stats::ServerStats;
 use crate::budget::{Budget, Lease};
 
 const READ_BYTES: usize = 64 << 10;
@@ -29,8 +31,10 @@ thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
-pub(super) struct Socket<S> {
+pub(super) struct Socket<'a, S> {
     stream: S,
+    stats: &'a ServerStats,
+    client: &'a ClientEntry,
     pub(super) input: ByteQueue,
     pub(super) output: ByteQueue,
     /// Whether the stream, with its TLS layer, has passed on all that was written.
@@ -41,11 +45,20 @@ pub(super) struct Socket<S> {
     pub(super) is_trusted: bool,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
-    pub(super) fn new(server: &ServerState, stream: S) -> Self {
+impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
+    pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: S) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
-        Self { stream, input, output, is_flushed: true, has_ended: false, is_trusted: false }
+        Self {
+            stream,
+            stats: &server.stats,
+            client,
+            input,
+            output,
+            is_flushed: true,
+            has_ended: false,
+            is_trusted: false,
+        }
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
@@ -85,13 +98,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     /// Writes and reads until a condition holds. Can be cancelled without loss.
     pub(super) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
         poll_fn(|context| {
-            let _ = self.poll_write(context)?;
-            while !condition(self) {
-                ready!(self.poll_read(context))?;
-            }
-            Poll::Ready(Ok(()))
+            let poll = self.poll_until(context, &condition);
+            let buffers = &mut self.client.activity().buffers;
+            buffers.input = self.input.bytes - self.input.offset;
+            (buffers.output, buffers.output_chunks) = (self.output.bytes, self.output.chunks.len());
+            poll
         })
         .await
+    }
+
+    fn poll_until(&mut self, context: &mut Context<'_>, condition: impl Fn(&Self) -> bool) -> Poll<io::Result<()>> {
+        let _ = self.poll_write(context)?;
+        while !condition(self) {
+            ready!(self.poll_read(context))?;
+        }
+        Poll::Ready(Ok(()))
     }
 
     pub(super) async fn flush(&mut self) -> io::Result<()> {
@@ -103,7 +124,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             self.is_flushed = false;
             match ready!(Pin::new(&mut self.stream).poll_write(context, self.output.front()))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => self.output.advance(written),
+                written => {
+                    self.stats.sent_bytes.add(written as u64);
+                    self.output.advance(written);
+                }
             }
         }
         if !self.is_flushed {
@@ -121,6 +145,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         READ_BUFFER.with_borrow_mut(|buffer| {
             let mut read = ReadBuf::new(&mut buffer[..if has_room { READ_BYTES } else { ALLOWANCE_BYTES }]);
             ready!(Pin::new(&mut self.stream).poll_read(context, &mut read))?;
+            self.stats.received_bytes.add(read.filled().len() as u64);
             self.has_ended = read.filled().is_empty();
             self.input.push(read.filled().to_vec());
             Poll::Ready(Ok(()))

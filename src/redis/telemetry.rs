@@ -1,10 +1,12 @@
 //! The metrics and spans of the Redis protocol (docs/observability.md). Neither shows keys or values, and clients can't
 //! choose labels.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
 use opentelemetry::trace::TraceContextExt;
+use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramVec, IntCounter, IntCounterVec, Registry, register_histogram_vec_with_registry,
     register_int_counter_vec_with_registry,
@@ -53,6 +55,16 @@ impl RedisMetrics {
             commands_found: vec![OnceLock::new(); COMMANDS.len()],
             durations_found: vec![OnceLock::new(); COMMANDS.len() + 1],
         }
+    }
+
+    pub(super) fn calls_of(&self, spec: &CommandSpec) -> u64 {
+        self.commands_found[spec.index()].get().map_or(0, IntCounter::get)
+    }
+
+    pub(super) fn errors_by_code(&self) -> BTreeMap<String, u64> {
+        let families = self.errors.collect();
+        let series = families.iter().flat_map(|family| family.get_metric());
+        series.map(|it| (it.get_label()[0].value().to_owned(), it.get_counter().get_value() as u64)).collect()
     }
 
     pub(super) fn answered(&self, steps: &[Step], errors: &[&'static str]) {

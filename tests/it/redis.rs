@@ -11,6 +11,7 @@ mod faults;
 mod floods;
 mod generator;
 mod http;
+mod info;
 mod key_names;
 mod node;
 mod repeats;

@@ -1,10 +1,12 @@
 //! The commands: a [`table`] of all, and a file for each group. A command checks its arguments, in the order in which Redis
 //! does, before it changes a key.
 
+mod client;
 mod counters;
 mod elements;
 mod expiry;
 mod hashes;
+mod info;
 mod keys;
 mod random;
 mod replication;
@@ -143,6 +145,16 @@ impl CommandSpec {
     /// because the commands after it rely on it even if a write before it fails.
     pub(super) fn runs_alone(&self) -> bool {
         self.access == Access::Scan || self.group == Group::Connection || self.has(Flag::Alone)
+    }
+
+    /// Returns how many of the command's lookups count as hits or misses. A command for one key may look it up again.
+    pub(super) fn counted_lookups(&self) -> u64 {
+        match (self.group, self.access) {
+            (Group::Strings | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
+            (Group::Transactions, _) => 0,
+            (_, Access::Read) | (Group::Strings, Access::Update) => 1,
+            _ => 0,
+        }
     }
 
     pub(super) fn call(&self, call: &mut Call) -> Result<Reply> {

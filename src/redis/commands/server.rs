@@ -1,10 +1,7 @@
-//! Commands that describe the server. They answer what libraries and tools need to go on, and nothing that needs the scope
-//! `status`.
+//! Commands that describe the server, other than [`INFO`](super::info). They answer what libraries and tools need to go
+//! on, and nothing that needs the scope `status`.
 
-use std::fmt::{Display, Write};
-use std::sync::atomic::Ordering;
-
-use super::{Access, COMMANDS, CommandSpec, Group, find, replication};
+use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::redis::glob::Glob;
@@ -35,42 +32,6 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
 }
 
-type InfoField<'a> = (&'a str, &'a dyn Display);
-
-pub(super) fn info(call: &mut Call) -> Result<Reply> {
-    let (server, uptime) = (call.server, call.server.started.elapsed().as_secs());
-    let replication = replication::info_fields(&server.node);
-    let replication: Vec<InfoField> = replication.iter().map(|(name, value)| (*name, value as _)).collect();
-    let sections: [(&str, &[InfoField]); 6] = [
-        (
-            "Server",
-            &[
-                ("redis_version", &REDIS_VERSION),
-                ("redis_mode", &"standalone"),
-                ("server_name", &"causeway"),
-                ("causeway_version", &env!("CARGO_PKG_VERSION")),
-                ("causeway_node", &server.node.members().own),
-                ("tcp_port", &server.options.port),
-                ("uptime_in_seconds", &uptime),
-            ],
-        ),
-        ("Memory", &[("maxmemory", &0), ("maxmemory_policy", &"noeviction")]),
-        ("Persistence", &[("loading", &0), ("aof_enabled", &1)]),
-        ("Stats", &[("total_connections_received", &server.connections.load(Ordering::Relaxed))]),
-        ("Replication", &replication),
-        ("Cluster", &[("cluster_enabled", &0)]),
-    ];
-    let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
-    let wants_all = call.args.len() == 0 || ["all", "default", "everything"].into_iter().any(is_named);
-    let texts = sections.into_iter().filter(|(title, _)| wants_all || is_named(title)).map(|(title, fields)| {
-        fields.iter().fold(format!("# {title}\r\n"), |mut text, (name, value)| {
-            write!(text, "{name}:{value}\r\n").expect("writing to memory can't fail");
-            text
-        })
-    });
-    Ok(Reply::Verbatim(texts.collect::<Vec<_>>().join("\r\n")))
-}
-
 pub(super) fn config(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     if !subcommand.eq_ignore_ascii_case(b"get") || call.args.len() == 0 {
@@ -79,7 +40,8 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
     let matches = |pattern: &[u8], name: &str| {
         Glob::new(&pattern.to_ascii_lowercase()).is_ok_and(|glob| glob.matches(name.as_bytes()))
     };
-    Ok(Reply::map(SETTINGS.into_iter().filter_map(|(name, value)| {
+    let max_connections = call.server.max_connections.to_string();
+    Ok(Reply::map(SETTINGS.into_iter().chain([("maxclients", &*max_connections)]).filter_map(|(name, value)| {
         let pattern = call.args.clone().find(|pattern| matches(pattern, name))?;
         // A client finds a setting under its own spelling.
         Some((if pattern.eq_ignore_ascii_case(name.as_bytes()) { pattern } else { name.as_bytes() }, value))

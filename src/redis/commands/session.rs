@@ -4,14 +4,13 @@ use std::sync::Once;
 
 use tracing::warn;
 
+use super::client::set_name;
 use super::replication::role_in_hello;
-use super::server::{REDIS_VERSION, subcommand_error};
+use super::server::REDIS_VERSION;
 use crate::redis::call::{Call, ClientSession};
 use crate::redis::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
 use crate::redis::numbers::integer;
 use crate::redis::reply::{OK, Reply, Resp};
-
-const MAX_NAME_BYTES: usize = 1_024;
 
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     let resp = match call.args.next().map(integer) {
@@ -85,38 +84,9 @@ fn warn_of_unchecked_password() {
     });
 }
 
-fn set_name(call: &mut Call) -> Result<()> {
-    let name = call.bytes()?;
-    if !name.iter().all(u8::is_ascii_graphic) {
-        return Err(error("Client names cannot contain spaces, newlines or special characters."));
-    }
-    if name.len() > MAX_NAME_BYTES {
-        return Err(format!("a client name may have {MAX_NAME_BYTES} bytes").into());
-    }
-    call.session.name = (!name.is_empty()).then(|| String::from_utf8_lossy(name).into());
-    Ok(())
-}
-
 pub(super) fn select(call: &mut Call) -> Result<Reply> {
     call.session.database = call.database()?;
     Ok(OK)
-}
-
-pub(super) fn client(call: &mut Call) -> Result<Reply> {
-    let subcommand = call.bytes()?;
-    let ClientSession { id, name, database, resp, .. } = &*call.session;
-    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
-        (b"id", 0) => Ok(id.cast_signed().into()),
-        (b"getname", 0) => Ok(name.as_deref().into()),
-        (b"info", 0) => {
-            let name = name.as_deref().unwrap_or_default();
-            Ok(Reply::Verbatim(format!("id={id} name={name} db={database} resp={}\n", *resp as u8)))
-        }
-        (b"setname", 1) => set_name(call).map(|()| OK),
-        // Libraries send their name and version. Nothing here shows them.
-        (b"setinfo", 2) => Ok(OK),
-        _ => Err(subcommand_error(call, subcommand)),
-    }
 }
 
 pub(super) fn ping(call: &mut Call) -> Result<Reply> {
@@ -132,7 +102,8 @@ pub(super) fn echo(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn reset(call: &mut Call) -> Result<Reply> {
-    *call.session = ClientSession::new(call.session.id, call.server);
+    *call.session =
+        ClientSession { library: call.session.library.take(), ..ClientSession::new(call.session.id, call.server) };
     Ok(Reply::Status("RESET"))
 }
 

@@ -6,8 +6,8 @@ use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Se
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::{
-    CommandSpec, command, counters, elements, expiry, hashes, keys, replication, scans, server, session, sets, strings,
-    transactions,
+    CommandSpec, client, command, counters, elements, expiry, hashes, info, keys, replication, scans, server, session,
+    sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, Set};
 
@@ -142,14 +142,15 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         "Chooses RESP2 or RESP3"),
     command(Connection, "auth", -2, Open, session::auth, "[user] token", "Authenticates with a client token"),
     command(Connection, "select", 2, Keyless, session::select, "index", "Chooses a database from 0 to 15"),
-    command(Connection, "client", -2, Keyless, session::client,
-        "ID|INFO|GETNAME|SETNAME name|SETINFO attribute value", "Describes or names the connection"),
+    command(Connection, "client", -2, Keyless, client::client,
+        "ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value",
+        "Describes connections, or names this one"),
     command(Connection, "ping", -1, Keyless, session::ping, "[message]", "Returns PONG or the message"),
     command(Connection, "echo", 2, Keyless, session::echo, "message", "Returns the message"),
     command(Connection, "reset", 1, Open, session::reset, "", "Resets the connection").with(&[Discards, LogsOut]),
     command(Connection, "quit", -1, Open, session::quit, "", "Closes the connection").with(&[Closes]),
 
-    command(Server, "info", -1, Keyless, server::info, "[section ...]", "Describes the node"),
+    command(Server, "info", -1, Keyless, info::info, "[section ...]", "Describes the node"),
     command(Server, "config", -2, Keyless, server::config, "GET pattern [pattern ...]",
         "Returns the settings of a Redis that behaves like the node"),
     command(Server, "command", -1, Keyless, server::command, "[COUNT|LIST|INFO [name ...]|DOCS [name ...]]",

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::RedisNode;
 use super::client::{Client, encode, is_error};
 use super::generator::Generator;
+use super::info::{clients, info};
 use crate::support::random::Random;
 use crate::support::{PATIENCE, free_ports, until};
 
@@ -167,6 +168,30 @@ async fn commands_have_the_arity_and_the_key_positions_of_redis() {
         let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
         assert_eq!([0, 1, 3, 4, 5].map(|at| &ours[at]), [0, 1, 3, 4, 5].map(|at| &theirs[at]));
     }
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn info_has_the_names_and_the_counts_of_redis() {
+    let servers = Servers::start().await;
+    let reads = "GET #; MGET # # none; EXISTS # none; TYPE #; TTL #; STRLEN #; GETRANGE # 0 1; GETEX #; HGET # f; \
+        HGET # none; HMGET # f g; HGETALL #; HLEN #; HRANDFIELD #; SCARD #; SMEMBERS #; SMISMEMBER # a b; WATCH #; \
+        MULTI; GET #; EXEC; GETDEL #; INCR #; DEL #";
+    let [(ours, our_client), (theirs, their_client)] = servers.clients().map(|mut client| {
+        client.call("SET string v; HSET hash f v; SADD set a; SET kept v");
+        for key in ["string", "hash", "set", "none"] {
+            client.pipeline(&reads.replace('#', key));
+        }
+        (info(&mut client, "INFO all"), clients(&mut client, "CLIENT INFO").remove(0))
+    });
+    let own_names = Vec::from_iter(ours.keys().filter(|name| !theirs.contains_key(*name)));
+    assert_eq!(own_names, ["causeway_node", "causeway_state", "causeway_version", "server_name"]);
+    let counts = "keyspace_hits keyspace_misses total_commands_processed total_error_replies total_net_input_bytes";
+    for name in counts.split(' ') {
+        assert_eq!(ours[name], theirs[name], "{name}");
+    }
+    let missing = Vec::from_iter(their_client.keys().filter(|name| !our_client.contains_key(*name)));
+    assert_eq!(missing, ["events", "rbp", "rbs"]);
 }
 
 #[tokio::test]

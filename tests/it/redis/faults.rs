@@ -12,14 +12,14 @@ use tokio::time::timeout;
 use super::client::encode;
 use super::generator::Generator;
 use crate::local::{Node, Setup};
-use crate::repo::corpus::redis::{WIDE, exchange, redis, server, server_with};
+use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, redis, server, server_with};
 use crate::support::random::Random;
 use crate::support::{PATIENCE, until};
 
 /// Opens a connection that buffers only a few bytes, so a finished write means that the server has read them.
 pub(super) fn connect(server: &RedisServer) -> BufReader<DuplexStream> {
     let (server, (near, far)) = (server.clone(), duplex(1 << 10));
-    tokio::spawn(async move { server.serve(far, pending()).await });
+    tokio::spawn(async move { server.serve(far, IN_MEMORY, pending()).await });
     BufReader::new(near)
 }
 

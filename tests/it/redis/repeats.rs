@@ -14,7 +14,7 @@ use super::access::{client_with, node_with};
 use super::client::{Client, assert_error, encode, is_error};
 use super::faults::{connect, line};
 use crate::local::{Node, Setup};
-use crate::repo::corpus::redis::{WIDE, exchange, server, server_with};
+use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, server, server_with};
 use crate::support::api::send;
 use crate::support::tokens::{self, issue};
 use crate::support::until;
@@ -139,7 +139,7 @@ async fn a_closing_connection_finishes_a_pipeline_that_has_written() {
     let (node, _) = Node::with_faults(Setup::default()).await;
     let server = server(node.handle.clone(), WIDE);
     let ((near, far), (close, closing)) = (duplex(1 << 10), oneshot::channel());
-    tokio::spawn(async move { server.serve(far, async { closing.await.unwrap() }).await });
+    tokio::spawn(async move { server.serve(far, IN_MEMORY, async { closing.await.unwrap() }).await });
     let mut connection = BufReader::new(near);
     connection.write_all(b"INCR n\nINCR").await.unwrap();
     assert_eq!(line(&mut connection).await, ":1");

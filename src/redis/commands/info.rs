@@ -1,0 +1,159 @@
+//! `INFO`, with the fields of Redis 7.0 for which the node has a true value. As with `/metrics`, the measurements need the
+//! scope `status`. Libraries call it whenever they connect, so it reads nothing from the disk.
+
+use std::fmt::{Display, Write};
+
+use super::server::REDIS_VERSION;
+use super::{COMMANDS, replication};
+use crate::redis::call::Call;
+use crate::redis::error::Result;
+use crate::redis::reply::Reply;
+use crate::security::auth::Scope;
+use crate::usage::{self, CpuTime};
+
+type Section = (&'static str, fn(&Call, &mut InfoText));
+
+/// `INFO` shows this section only if it is asked for, or for all.
+const NOT_BY_DEFAULT: &str = "Commandstats";
+
+const SECTIONS: [Section; 10] = [
+    ("Server", server),
+    ("Clients", clients),
+    ("Memory", memory),
+    ("Persistence", persistence),
+    ("Stats", stats),
+    ("Replication", |call, text| {
+        replication::info_fields(&call.server.node).into_iter().for_each(|(name, value)| text.field(name, value));
+    }),
+    ("CPU", cpu),
+    (NOT_BY_DEFAULT, commands),
+    ("Errorstats", errors),
+    ("Cluster", |_, text| text.field("cluster_enabled", 0)),
+];
+
+struct InfoText {
+    text: String,
+    /// Whether the client has the scope `status`.
+    shows_status: bool,
+}
+
+impl InfoText {
+    fn field(&mut self, name: impl Display, value: impl Display) {
+        write!(self.text, "{name}:{value}\r\n").expect("writing to memory can't fail");
+    }
+
+    /// Adds a field that needs the scope `status`.
+    fn status(&mut self, name: impl Display, value: impl Display) {
+        if self.shows_status {
+            self.field(name, value);
+        }
+    }
+
+    fn status_bytes(&mut self, name: &str, bytes: Option<u64>) {
+        let Some(bytes) = bytes else { return };
+        let (unit, shift) = if bytes < 1 << 30 { ('M', 20) } else { ('G', 30) };
+        self.status(name, bytes);
+        self.status(format_args!("{name}_human"), format_args!("{:.2}{unit}", bytes as f64 / f64::from(1 << shift)));
+    }
+}
+
+pub(super) fn info(call: &mut Call) -> Result<Reply> {
+    let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
+    let (wants_all, wants_default) =
+        (is_named("all") || is_named("everything"), call.args.len() == 0 || is_named("default"));
+    let mut info = InfoText { text: String::new(), shows_status: call.has(Scope::Status) };
+    for (title, add_fields) in SECTIONS {
+        if wants_all || (wants_default && title != NOT_BY_DEFAULT) || is_named(title) {
+            let gap = if info.text.is_empty() { "" } else { "\r\n" };
+            info.text.extend([gap, "# ", title, "\r\n"]);
+            add_fields(call, &mut info);
+        }
+    }
+    Ok(Reply::Verbatim(info.text))
+}
+
+fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
+    let uptime = server.started.elapsed().as_secs();
+    text.field("redis_version", REDIS_VERSION);
+    text.field("redis_mode", "standalone");
+    text.field("server_name", "causeway");
+    text.field("causeway_version", env!("CARGO_PKG_VERSION"));
+    text.field("causeway_node", server.node.members().own);
+    let system = rustix::system::uname();
+    let os = [system.sysname(), system.release(), system.machine()].map(|part| part.to_string_lossy());
+    text.status("os", os.join(" "));
+    text.field("arch_bits", usize::BITS);
+    text.status("process_id", std::process::id());
+    text.field("run_id", format_args!("{:040x}", server.run_id));
+    text.field("tcp_port", server.options.port);
+    text.field("server_time_usec", keys.now().0 * 1_000);
+    text.field("uptime_in_seconds", uptime);
+    text.field("uptime_in_days", uptime / (24 * 60 * 60));
+}
+
+fn clients(Call { server, .. }: &Call, text: &mut InfoText) {
+    let open = server.clients.all();
+    text.status("connected_clients", open.len());
+    text.field("maxclients", server.max_connections);
+    text.status("blocked_clients", open.iter().filter(|entry| entry.activity().is_blocked).count());
+    text.field("tracking_clients", 0);
+}
+
+fn memory(_: &Call, text: &mut InfoText) {
+    let process = usage::status();
+    // `redis-cli --stat` takes the first field whose name begins with `used_memory`.
+    text.status_bytes("used_memory", process.resident_bytes);
+    text.status_bytes("used_memory_rss", process.resident_bytes);
+    text.status_bytes("used_memory_peak", process.peak_resident_bytes);
+    text.field("maxmemory", 0);
+    text.field("maxmemory_human", "0B");
+    text.field("maxmemory_policy", "noeviction");
+}
+
+fn persistence(Call { server, .. }: &Call, text: &mut InfoText) {
+    text.field("loading", 0);
+    text.field("async_loading", 0);
+    text.field("rdb_bgsave_in_progress", 0);
+    text.field("aof_enabled", 1);
+    text.field("aof_rewrite_in_progress", 0);
+    text.status("aof_last_write_status", if server.node.view().read_only { "err" } else { "ok" });
+}
+
+fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
+    let (stats, metrics) = (&server.stats, &server.options.metrics);
+    text.field("total_connections_received", server.clients.total());
+    text.status("total_commands_processed", COMMANDS.iter().map(|spec| metrics.calls_of(spec)).sum::<u64>());
+    text.status("total_net_input_bytes", stats.received_bytes.get());
+    text.status("total_net_output_bytes", stats.sent_bytes.get());
+    text.status("rejected_connections", server.listener.refused_connections());
+    text.status("expired_keys", server.node.view().expired_keys);
+    text.field("evicted_keys", 0);
+    text.status("keyspace_hits", stats.hits.get());
+    text.status("keyspace_misses", stats.misses.get());
+    text.field("pubsub_channels", 0);
+    text.field("pubsub_patterns", 0);
+    text.status("total_error_replies", metrics.errors_by_code().values().sum::<u64>());
+}
+
+fn cpu(_: &Call, text: &mut InfoText) {
+    let Some(CpuTime { user, system }) = usage::cpu_time() else { return };
+    for (name, time) in [("used_cpu_sys", system), ("used_cpu_user", user)] {
+        text.status(name, format_args!("{:.6}", time.as_secs_f64()));
+    }
+}
+
+fn commands(Call { server, .. }: &Call, text: &mut InfoText) {
+    for spec in COMMANDS {
+        let (calls, micros) = (server.options.metrics.calls_of(spec), server.stats.time_of(spec).as_micros());
+        if calls > 0 {
+            let values = format_args!("calls={calls},usec={micros},usec_per_call={:.2}", micros as f64 / calls as f64);
+            text.status(format_args!("cmdstat_{}", spec.name), values);
+        }
+    }
+}
+
+fn errors(Call { server, .. }: &Call, text: &mut InfoText) {
+    for (code, count) in server.options.metrics.errors_by_code() {
+        text.status(format_args!("errorstat_{code}"), format_args!("count={count}"));
+    }
+}

@@ -1,0 +1,88 @@
+//! The counts that only `INFO` shows. Connections add to them once for each batch or system call, not for each command.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use super::commands::{COMMANDS, CommandSpec};
+use crate::types::{Keyspace, Lookups};
+
+#[derive(Default)]
+pub(super) struct Total(AtomicU64);
+
+impl Total {
+    pub(super) fn add(&self, amount: u64) {
+        if amount > 0 {
+            self.0.fetch_add(amount, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) struct ServerStats {
+    pub(super) received_bytes: Total,
+    pub(super) sent_bytes: Total,
+    pub(super) hits: Total,
+    pub(super) misses: Total,
+    /// By the index of the command.
+    nanoseconds: Vec<Total>,
+}
+
+impl ServerStats {
+    pub(super) fn new() -> Self {
+        let (received_bytes, sent_bytes, hits, misses) = Default::default();
+        let nanoseconds = COMMANDS.iter().map(|_| Total::default()).collect();
+        Self { received_bytes, sent_bytes, hits, misses, nanoseconds }
+    }
+
+    /// Returns how long all calls of a command ran. As in Redis, this leaves out the wait for the disk.
+    pub(super) fn time_of(&self, spec: &CommandSpec) -> Duration {
+        Duration::from_nanos(self.nanoseconds[spec.index()].get())
+    }
+}
+
+/// The counts of one batch. It reads the clock only where one command follows a different one.
+pub(super) struct BatchStats<'a> {
+    totals: &'a ServerStats,
+    /// The index of the command that runs, and when its first call in a row began.
+    running: Option<(usize, Instant)>,
+    lookups: Lookups,
+}
+
+impl<'a> BatchStats<'a> {
+    pub(super) fn new(totals: &'a ServerStats) -> Self {
+        Self { totals, running: None, lookups: Lookups::default() }
+    }
+
+    pub(super) fn begin(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
+        // `EXEC` may have looked up watched keys.
+        keys.take_lookups();
+        if self.running.is_none_or(|(index, _)| index != spec.index()) {
+            self.running = Some((spec.index(), self.stop_clock()));
+        }
+    }
+
+    /// Takes the lookups of the command that has just run.
+    pub(super) fn end(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
+        let (Lookups { hits, misses }, most) = (keys.take_lookups(), spec.counted_lookups());
+        self.lookups.hits += hits.min(most);
+        self.lookups.misses += misses.min(most);
+    }
+
+    /// Adds the counts to the totals. A batch that was refused midway does not get here.
+    pub(super) fn finish(self) {
+        self.stop_clock();
+        self.totals.hits.add(self.lookups.hits);
+        self.totals.misses.add(self.lookups.misses);
+    }
+
+    fn stop_clock(&self) -> Instant {
+        let now = Instant::now();
+        if let Some((index, began)) = self.running {
+            self.totals.nanoseconds[index].add((now - began).as_nanos() as u64);
+        }
+        now
+    }
+}
