@@ -70,13 +70,13 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_partitions() {
     group.until_equal(&written).await;
     assert!(written.len() > 200, "{}", written.len());
     let port = group.port(list[0]);
+    let ids = list.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+    // The command also succeeds while the reports of peers are missing.
     let agreed = async || {
         let run = tokio::task::block_in_place(|| ask(port, &["members"]));
-        (run.code == Some(0)).then_some(run.out)
+        (run.code == Some(0) && run.out.matches(&ids).count() == 3).then_some(run.out)
     };
     let shown = until(agreed, async || format!("{:?}", ask(port, &["members"]))).await;
-    let ids = list.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
-    assert_eq!(shown.matches(&ids).count(), 3, "{shown}");
     assert!(shown.contains("nodes agree"), "{shown}");
 }
 
