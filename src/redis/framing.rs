@@ -12,6 +12,8 @@ use super::numbers::integer;
 const MAX_LINE_BYTES: usize = 64 << 10;
 /// Redis closes the connection of a client that sends a larger command.
 const MAX_SKIPPED_BYTES: usize = 1 << 30;
+/// A large word gets its room only when the client has sent so much of its command. A length alone takes no memory.
+const FIRST_BYTES: usize = ALLOWANCE_BYTES / 2;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
@@ -130,8 +132,8 @@ impl Parser {
 
     /// Returns the memory that the next call will allocate for a large word.
     pub(super) fn announced_bytes(&self) -> usize {
-        let spare = self.command.bytes.capacity() - self.command.bytes.len();
-        let needs_room = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && !self.is_skipping;
+        let spare = self.command.bytes.capacity() - self.command.size();
+        let needs_room = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && self.command.size() >= FIRST_BYTES;
         if needs_room { self.missing_bytes + OPTION_BYTES - spare } else { 0 }
     }
 
@@ -141,21 +143,22 @@ impl Parser {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let bytes = &self.command.bytes;
-        let is_large = bytes.len() + self.missing_bytes > ALLOWANCE_BYTES;
-        self.line.len() + if is_large { bytes.capacity() } else { bytes.len() }
+        self.line.len() + if bytes.len() >= FIRST_BYTES { bytes.capacity() } else { bytes.len() }
     }
 
     fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
-        let (part, rest) = input.split_at(self.missing_bytes.min(input.len()));
+        let is_early = self.command.size() < FIRST_BYTES && self.missing_bytes > ALLOWANCE_BYTES && !self.is_skipping;
+        let wanted = if is_early { FIRST_BYTES - self.command.size() } else { self.missing_bytes };
+        let (part, rest) = input.split_at(wanted.min(input.len()));
         *input = rest;
         if self.is_skipping {
             self.missing_bytes -= part.len();
             return Ok(());
         }
         let bytes = &mut self.command.bytes;
-        if bytes.len() + self.missing_bytes > bytes.capacity() {
+        if bytes.len() + wanted > bytes.capacity() {
             // A word gets its room at once: each step of growth would leave a freed buffer with the allocator.
-            bytes.reserve(self.missing_bytes + OPTION_BYTES);
+            bytes.reserve(wanted + OPTION_BYTES);
         }
         bytes.extend_from_slice(part);
         self.missing_bytes -= part.len();

@@ -266,7 +266,7 @@ class Cluster:
             node.launch()
         for node in self.nodes:
             node.until_ready()
-        # A node refuses bytes, expiries and counters until a peer has answered it.
+        # Tests begin with nodes that have met their peers.
         until(lambda: all(peer["up_to_date"] for node in self.nodes for peer in node.status()["peers"]) or None)
         return self
 

@@ -11,13 +11,12 @@ import pytest
 from causeway_client import AsyncClient, BadRequest, Client, Deleted, NotACounter, NotSupportedYet, SiblingsLeftOut
 from causeway_client._sessions import WriteOptions
 from causeway_client._steps import Answer
-from nodes import until
+from nodes import Cluster, until
 from world import DONE, A, World, no
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-    from nodes import Cluster
+    from pathlib import Path
 
 BINARY = bytes(range(256))
 
@@ -90,9 +89,10 @@ def test_a_counter_keeps_its_expiry_and_exceeds_64_bits(client: Client, key: str
     assert list(session.keys(key)) == [key]
 
 
-def test_a_prefix_is_listed_and_deleted_in_several_requests(own: Cluster) -> None:
+def test_a_prefix_is_listed_and_deleted_in_several_requests(tmp_path: Path) -> None:
     values = {f"p/{number:05}": str(number) for number in range(10_000)}
-    with Client(own.urls[0], timeout=60, attempt_timeout=30) as client:
+    cluster = Cluster(tmp_path, CAUSEWAY_MAX_ENTRIES="10000")
+    with cluster, Client(cluster.urls[0], timeout=60, attempt_timeout=30) as client:
         client.session().set(values)
         client.session().set({"p/last": "v", "q": "stays"})
         assert {item.key: item.value for item in client.session().items("p/")} == values | {"p/last": "v"}

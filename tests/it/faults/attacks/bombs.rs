@@ -148,7 +148,7 @@ fn json() -> Vec<Bomb> {
         set("objects in objects", value(fill("{\"\":")), 400, "not-json"),
         set("a million keys", values(many(1_000_000)), 413, "too-many-entries"),
         set("a million times one key", values(",\"a\":null".repeat(1_000_000)), 413, "too-many-entries"),
-        set("as many times one key as there may be keys", values(",\"a\":null".repeat(9_999)), 422, "duplicate-key"),
+        set("as many times one key as there may be keys", values(",\"a\":null".repeat(99_999)), 422, "duplicate-key"),
         set("a million fields", format!("{{\"a\": 1{}}}", many(1_000_000)), 422, "unknown-field"),
         set("a field that is twice as long", format!("{{\"{}\": 1}}", fill("a")), 422, "unknown-field"),
         set("a number with millions of digits", value(fill("7")), 422, "wrong-type"),
@@ -230,6 +230,7 @@ impl Target {
             .with("CAUSEWAY_PEER_LISTEN", &format!("127.0.0.1:{peers}"))
             .with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap())
             .with("CAUSEWAY_MAX_REQUEST_BYTES", &BODY_BYTES.to_string())
+            .with("CAUSEWAY_MAX_VALUE_BYTES", &MIB.to_string())
             .with("CAUSEWAY_MAX_BODIES_BYTES", &BODIES_BYTES.to_string());
         let node = launch.start_ready().await;
         node.api.set("kept", "as it is").await;
