@@ -15,6 +15,7 @@ use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replication::{self, EndpointOptions};
 use causeway::requests::RequestMetrics;
 use causeway::security::tls::ActiveTls;
+use futures_util::FutureExt;
 use prometheus::Registry;
 use rustix::net::sockopt;
 use tokio::net::TcpListener;
@@ -116,7 +117,9 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
     if let Some((listener, redis)) = redis {
         let options = options("redis", tls.clients(), max_connections(config.redis_max_connections, all_wanted));
         let server = RedisServer::new(node.clone(), redis, &options);
-        servers.push(tokio::spawn(listen::serve_protocol(listener, server, options, shutdown())));
+        // Connections wait for the count, so that their first `INFO` has it.
+        let serving = listen::serve_protocol(listener, server, options, shutdown());
+        servers.push(tokio::spawn(node.clone().start_counting_keys().then(|()| serving)));
     }
     let options = options("clients", tls.clients(), http_connections);
     servers.push(tokio::spawn(listen::serve(listeners.clients, clients, options, shutdown())));

@@ -22,6 +22,7 @@ mod handle;
 mod history;
 mod inbox;
 mod inspector;
+mod key_counts;
 mod observer;
 mod owner;
 mod peer_reports;

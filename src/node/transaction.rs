@@ -10,7 +10,7 @@ use super::command::Command;
 use super::handle::{NodeHandle, SubmitError, size_of_changes};
 use crate::causality::{Dot, WallMs};
 use crate::replica::{Replaces, StagedState, TraceContext, Write, WriteError};
-use crate::storage::{Snapshot, StorageError};
+use crate::storage::{CountedKeys, Snapshot, StorageError};
 use crate::types::{Change, Key, KeyStates};
 
 /// Runs on a writer thread, and returns the write to stage, if any.
@@ -23,6 +23,8 @@ pub struct KeyReader<'a> {
     staged: Option<StagedState<'a>>,
     /// Cluster time.
     pub now: WallMs,
+    /// The number of the snapshot's keys, if the reader was [made with it](NodeHandle::counted_reader).
+    pub counted: Option<Arc<CountedKeys>>,
 }
 
 impl KeyReader<'_> {
@@ -43,7 +45,14 @@ impl KeyReader<'_> {
 impl NodeHandle {
     /// Returns the keys as of the last commit.
     pub fn reader(&self) -> Result<KeyReader<'static>, StorageError> {
-        Ok(KeyReader { snapshot: self.snapshot()?, staged: None, now: self.cluster_time() })
+        Ok(KeyReader { snapshot: self.snapshot()?, staged: None, now: self.cluster_time(), counted: None })
+    }
+
+    /// Like [`reader`](Self::reader), with the number of the keys. May [take long](Self::count_keys).
+    pub fn counted_reader(&self) -> Result<KeyReader<'static>, StorageError> {
+        let now = self.cluster_time();
+        let counted = Arc::new(self.count_keys(now)?);
+        Ok(KeyReader { snapshot: counted.snapshot.clone(), staged: None, now, counted: Some(counted) })
     }
 
     /// Runs `decide` and writes its changes as one op; all other writes wait meanwhile. `bytes` is their expected size:
@@ -64,7 +73,8 @@ impl NodeHandle {
         let transaction: Transaction = Box::new(move |staged, permit| {
             let mut write = None;
             let prepare = || -> Result<T, E> {
-                let reader = KeyReader { snapshot: node.snapshot()?, staged: Some(staged), now: staged.cluster_time };
+                let (snapshot, now) = (node.snapshot()?, staged.cluster_time);
+                let reader = KeyReader { snapshot, staged: Some(staged), now, counted: None };
                 let (result, entries) = decide(&reader)?;
                 node.admit_changes(&entries, bytes, permit)?;
                 write = (!entries.is_empty()).then_some(Write { entries, replaces: Replaces::Held, trace, once: None });

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 
 use super::call::{Call, ClientSession};
-use super::commands::Access;
+use super::commands::{Access, Flag};
 use super::error::{CommandError, Reach, Result, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
@@ -63,6 +63,11 @@ impl CommandBatch {
     ) -> Result<BatchOutcome> {
         let steps = &self.steps[self.range.clone()];
         let scans = || steps.iter().flat_map(Step::commands).any(|command| command.spec.access == Access::Scan);
+        if self.counts_keys() {
+            // If the keys must be read for that, other writes must not wait for it.
+            let _turn = server.scans.acquire().await;
+            server.node.until_keys_are_counted().await?;
+        }
         if self.session.is_authenticated && writes(steps) {
             let bytes = op_bytes.max(steps.iter().map(Step::memory_bytes).sum());
             let (outcome, dot) = server.node.transact(bytes, trace, |reader| self.run(reader)).await?;
@@ -75,8 +80,15 @@ impl CommandBatch {
         }
     }
 
+    fn counts_keys(&self) -> bool {
+        // Such a command is a scan, so its step is the only one of its batch.
+        let commands = self.steps[self.range.start].commands();
+        self.session.is_authenticated && commands.iter().any(|command| command.spec.has(Flag::CountsKeys))
+    }
+
     fn read(self) -> Result<BatchOutcome> {
-        let reader = self.server.node.reader()?;
+        let node = &self.server.node;
+        let reader = if self.counts_keys() { node.counted_reader()? } else { node.reader()? };
         let (outcome, changes) = self.run(&reader)?;
         // Nothing would write these changes, so they must not be acknowledged.
         if changes.is_empty() { Ok(outcome) } else { Err(bug()) }

@@ -338,3 +338,20 @@ conformance!(
     commits_are_recovered,
     failed_commit_makes_the_store_read_only,
 );
+
+/// The first keys of a walk, with all their values.
+impl dyn super::Snapshot {
+    pub(crate) fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> LoadedKeys {
+        self.loaded(self.walk(prefix, after), limit)
+    }
+
+    pub(crate) fn conflicts(&self, prefix: &str, after: Option<&str>, limit: usize) -> LoadedKeys {
+        self.loaded(self.walk_conflicts(prefix, after), limit)
+    }
+
+    fn loaded(&self, keys: super::StoredKeys<'_>, limit: usize) -> LoadedKeys {
+        keys.take(limit).map(|found| found.and_then(|(key, it)| Ok((key.to_string(), self.load(&key, it)?)))).collect()
+    }
+}
+
+type LoadedKeys = Result<Vec<(String, Siblings)>, super::StorageError>;

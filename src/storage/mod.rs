@@ -11,17 +11,15 @@ mod conformance;
 mod damage;
 mod disk;
 mod error;
-mod fetch_size;
 mod files;
 mod holds;
 mod oplog;
 
 pub use batch::CommitBatch;
 pub use damage::Damage;
-pub use disk::{DirectoryBuilder, DiskOptions, DiskStorage, StateBuilder};
+pub use disk::{CountedKeys, DirectoryBuilder, DiskOptions, DiskStorage, StateBuilder};
 pub use error::{OpenError, StorageError};
 
-pub(crate) use fetch_size::{FetchSize, MAX_STEP};
 pub use holds::Hold as LogHold;
 
 pub use crate::replica::PeerState;
@@ -151,9 +149,12 @@ pub trait Snapshot: Send + Sync {
     /// The records of keys and elements. Keys have all their values.
     fn records(&self) -> &dyn KeyStates;
 
-    /// Keys that start with `prefix` and come after `after`, in byte order, at most `limit`, with their
-    /// siblings.
-    fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, Siblings)>, StorageError>;
+    /// Iterates over the keys that start with `prefix` and come after `after`, in byte order. Reads no long values: see
+    /// [`load`](Self::load).
+    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
+
+    /// Returns the siblings that a walk has found, with all their values.
+    fn load(&self, key: &str, siblings: Siblings) -> Result<Siblings, StorageError>;
 
     /// Returns the records after `after`, in order: as many as `limit` allows (`limit.ops` counts records), at least
     /// one, if there is any.
@@ -163,14 +164,12 @@ pub trait Snapshot: Send + Sync {
     /// later, the earliest first. Other keys don't slow it down.
     fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError>;
 
-    /// Like [`keys`](Self::keys), but returns only keys with more than one value. Other keys don't slow it down.
-    fn conflicts(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(String, Siblings)>, StorageError>;
+    /// Like [`walk`](Self::walk), but only over keys with more than one value. Other keys don't slow it down.
+    fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
 }
+
+/// Keys with their siblings, which may have expired. The store reads them as they are asked for.
+pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), StorageError>> + 'a>;
 
 /// A part of a state: consecutive records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,7 @@ pub(crate) mod client;
 mod cluster;
 mod collections;
 mod concurrent;
+mod costs;
 mod differential;
 mod examples;
 mod faults;

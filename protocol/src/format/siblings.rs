@@ -14,7 +14,7 @@ use super::dto::List;
 use super::value::collection_type;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::{Expiry, Meta, MinProtocol, RecordClass, RecordGroup, Sibling, Siblings, Value};
+use crate::types::{Expiry, Meta, MinProtocol, RecordClass, RecordGroup, Sibling, Siblings, StringDigest, Value};
 
 const WHAT: &str = "key record";
 const NEWEST_VERSION: u8 = 6;
@@ -26,6 +26,8 @@ pub struct KeyRecord {
     pub siblings: Siblings,
     /// For those of them that are in the log. The others have records of their own.
     pub pointers: Vec<ValuePointer>,
+    /// For the others, unless release 0.2.0 wrote the record.
+    pub digests: Vec<(Dot, StringDigest)>,
 }
 
 /// The place of a sibling's value in a file of the op log.
@@ -50,20 +52,25 @@ impl KeyRecord {
         self.pointers.iter().find(|pointer| pointer.dot == dot).copied()
     }
 
+    pub fn digest(&self, dot: Dot) -> Option<StringDigest> {
+        let pointed = self.pointer(dot).map(|ValuePointer { length, checksum, .. }| StringDigest { length, checksum });
+        pointed.or_else(|| self.digests.iter().find(|(of, _)| *of == dot).map(|(_, digest)| *digest))
+    }
+
     pub fn encode(&self) -> Vec<u8> {
-        encode_with(&self.siblings, &self.pointers)
+        encode_with(&self.siblings, &self.pointers, &self.digests)
     }
 
     /// Decodes a record; it has at least one sibling.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
-        let SiblingsDto { siblings, pointers, tally } = dto::read(WHAT, payload)?;
+        let SiblingsDto { siblings, pointers, tally, digests } = dto::read(WHAT, payload)?;
         let mut siblings = checked(siblings.into_vec())?;
         siblings.tally = tally.into_vec().into();
         if version != version_of(&siblings) {
             return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
         }
-        Ok(Self { siblings, pointers: pointers.into_vec() })
+        Ok(Self { siblings, pointers: pointers.into_vec(), digests: digests.into_vec() })
     }
 }
 
@@ -78,6 +85,21 @@ struct SiblingsDto<'a> {
     #[b(2)]
     #[cbor(skip_if = "List::is_empty")]
     tally: List<'a, RecordGroup>,
+    #[b(3)]
+    #[cbor(skip_if = "List::is_empty")]
+    digests: List<'a, (Dot, StringDigest)>,
+}
+
+impl<C> Encode<C> for StringDigest {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        (self.length, self.checksum).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for StringDigest {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        from.decode_with(context).map(|(length, checksum)| Self { length, checksum })
+    }
 }
 
 impl<C> Encode<C> for RecordGroup {
@@ -136,14 +158,15 @@ impl<'b, C> Decode<'b, C> for Sibling {
 
 /// Encodes a key's siblings. A key without siblings has no record.
 pub fn encode(siblings: &Siblings) -> Vec<u8> {
-    encode_with(siblings, &[])
+    encode_with(siblings, &[], &[])
 }
 
-fn encode_with(siblings: &Siblings, pointers: &[ValuePointer]) -> Vec<u8> {
+fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, StringDigest)]) -> Vec<u8> {
     let record = SiblingsDto {
         siblings: List::Borrowed(siblings.as_slice()),
         pointers: List::Borrowed(pointers),
         tally: List::Borrowed(siblings.tally.groups()),
+        digests: List::Borrowed(digests),
     };
     dto::seal_with_room(
         version_of(siblings),

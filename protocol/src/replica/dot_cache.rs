@@ -12,12 +12,18 @@ use siphasher::sip128::SipHasher13;
 use super::Seed;
 use super::staging::SiblingDots;
 use crate::causality::{Dot, Incarnation, NodeId, Origin};
-use crate::types::{Key, KeySummary, Siblings};
+use crate::types::{Expiry, Key, KeySummary, Siblings};
 
 /// The memory of a shard at its full size. Each slot has a control byte.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary of all cached keys.
-const PLAIN: KeySummary = KeySummary { values: 1, removal: None, has_large_value: false, has_new_forms: false };
+const PLAIN: KeySummary = KeySummary {
+    values: 1,
+    removal: None,
+    has_large_value: false,
+    has_new_forms: false,
+    shown_until: Some(Expiry::UNSET.at),
+};
 
 #[derive(Debug)]
 pub(super) struct DotCache {

@@ -6,8 +6,10 @@ use std::hash::BuildHasher;
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
 
-use crate::causality::WallMs;
-use crate::types::{ElementRecords, Key, KeyStates, Name, NameRange, Sibling, Siblings, Unreadable, join};
+use crate::causality::{Dot, WallMs};
+use crate::types::{
+    ElementRecords, Key, KeyStates, Name, NameRange, Sibling, Siblings, StringDigest, Unreadable, join,
+};
 
 #[derive(Debug)]
 pub(super) struct Overlay(IndexMap<Key, StagedKey, SeededHasher>);
@@ -107,6 +109,14 @@ impl KeyStates for StagedRecords<'_> {
         let stored = self.stored.siblings(key)?;
         let load = |it: &Sibling| it.with(stored.get(it.dot).unwrap_or(it).value.clone(), it.expiry);
         Ok(staged.with(staged.iter().map(load).collect()))
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.overlay.get(key).map_or_else(|| self.stored.siblings_in_line(key), |staged| Ok(staged.clone()))
+    }
+
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        self.stored.digest(key, dot)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -19,6 +19,8 @@ pub struct KeySummary {
     pub has_large_value: bool,
     /// Whether the key needs protocol 4. A write must then know more than the dots that it replaces.
     pub has_new_forms: bool,
+    /// See [`Siblings::shown_until`].
+    pub shown_until: Option<WallMs>,
 }
 
 /// The two ports differ in which strings are the base of a counter.
@@ -205,6 +207,7 @@ impl Siblings {
             removal: self.removal(),
             has_large_value: self.iter().any(|it| it.value.large_bytes().is_some() || !it.value.is_loaded()),
             has_new_forms: self.has_new_forms(),
+            shown_until: self.shown_until(),
         }
     }
 
@@ -220,5 +223,15 @@ impl Siblings {
     /// Whether all values [are loaded](Value::NotLoaded).
     pub fn is_loaded(&self) -> bool {
         self.iter().all(|sibling| sibling.value.is_loaded())
+    }
+
+    /// Puts empty strings in place of those that are not loaded. These are too long to be numbers, so the key shows the same
+    /// types and lives.
+    pub fn blanked(self) -> Self {
+        if self.is_loaded() {
+            return self;
+        }
+        let blank = |it: &Sibling| if it.value.is_loaded() { it.clone() } else { it.with("".into(), it.expiry) };
+        self.with(self.iter().map(blank).collect())
     }
 }

@@ -15,7 +15,7 @@ use super::key_name::counted_bytes;
 use super::key_state::{Port, newest_value};
 use super::records::{KeyStates, Unreadable};
 use super::siblings::Siblings;
-use super::value::{ShownValue, Value};
+use super::value::{DataType, ShownValue, Value};
 use crate::causality::{Dot, WallMs};
 
 /// A keyspace is full when it has changed so many keys. Other writes wait while its op is staged.
@@ -64,6 +64,19 @@ pub struct Item {
     pub life: Life,
 }
 
+/// What is known of an item without the bytes of a string.
+#[derive(Clone, Copy)]
+pub struct Outline {
+    pub data_type: DataType,
+    pub life: Life,
+}
+
+impl Item {
+    pub fn outline(&self) -> Outline {
+        Outline { data_type: self.value.data_type(), life: self.life }
+    }
+}
+
 impl Life {
     /// Returns the life of a value that is written in place of `item`, and keeps its life.
     pub fn kept(item: Option<&Item>) -> Self {
@@ -72,7 +85,7 @@ impl Life {
 }
 
 struct Draft {
-    /// `None` if the key has no value.
+    /// `None` if the key has no value. If only its life has changed, a string may be [blank](Siblings::blanked).
     item: Option<Item>,
     edit: Edit,
     /// What the draft adds to the size of the op.
@@ -124,6 +137,10 @@ impl<'a> Keyspace<'a> {
         self.now
     }
 
+    pub fn limits(&self) -> KeyspaceLimits {
+        self.limits
+    }
+
     pub fn changed_keys(&self) -> impl Iterator<Item = &Key> {
         self.drafts.keys()
     }
@@ -136,9 +153,31 @@ impl<'a> Keyspace<'a> {
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Item>> {
+        let stored = || self.item_of(key, &self.records.siblings(key)?);
+        Ok(self.looked_up(match self.drafts.get(key) {
+            Some(Draft { item: Some(renewed), edit: Edit::Nothing, .. }) => {
+                stored()?.map(|item| Item { life: renewed.life, ..item })
+            }
+            Some(draft) => draft.item.clone(),
+            None => stored()?,
+        }))
+    }
+
+    /// Like [`get`](Self::get), but reads no long string.
+    pub fn outline(&self, key: &str) -> Result<Option<Outline>> {
+        Ok(self.get_blanked(key)?.as_ref().map(Item::outline))
+    }
+
+    /// Returns the outline of a key that has these siblings, and is not changed.
+    pub fn outline_of(&self, key: &str, stored: Siblings) -> Result<Option<Outline>> {
+        Ok(self.item_of(key, &stored.blanked())?.as_ref().map(Item::outline))
+    }
+
+    /// Like [`get`](Self::get), but a long string may be [blank](Siblings::blanked).
+    pub(super) fn get_blanked(&self, key: &str) -> Result<Option<Item>> {
         Ok(self.looked_up(match self.drafts.get(key) {
             Some(draft) => draft.item.clone(),
-            None => self.item_of(key, &self.stored(key)?)?,
+            None => self.item_of(key, &self.stored(key)?.blanked())?,
         }))
     }
 
@@ -154,13 +193,13 @@ impl<'a> Keyspace<'a> {
         self.lookups.take()
     }
 
-    /// Returns the siblings that a key had before the transaction.
+    /// Returns the siblings that a key had before the transaction. Long strings may not be loaded.
     pub(super) fn stored(&self, key: &str) -> Result<Siblings> {
-        Ok(self.records.siblings(key)?)
+        Ok(self.records.siblings_in_line(key)?)
     }
 
     /// Returns what commands see of a key that is not changed.
-    pub fn item_of(&self, key: &str, siblings: &Siblings) -> Result<Option<Item>> {
+    pub(super) fn item_of(&self, key: &str, siblings: &Siblings) -> Result<Option<Item>> {
         if let Some(only) = siblings.only_string() {
             let value = only.value.show().filter(|_| only.expiry.is_live(self.now));
             return Ok(value.map(|value| Item { value, life: Life::Until(only.expiry) }));
@@ -178,7 +217,7 @@ impl<'a> Keyspace<'a> {
 
     /// Returns `None` if this transaction has written the key. All keys without a value have the same version.
     pub fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
-        if self.get(key)?.is_none() {
+        if self.outline(key)?.is_none() {
             return Ok(Some(KeyVersion::new()));
         }
         let stored = self.stored(key)?;
@@ -205,15 +244,16 @@ impl<'a> Keyspace<'a> {
         Ok(())
     }
 
-    /// Gives the key's present value another life.
-    pub fn renew(&mut self, key: &str, value: ShownValue, ttl: Ttl) -> Result<()> {
+    /// Gives the key's value another life, if it has a value.
+    pub fn renew(&mut self, key: &str, ttl: Ttl) -> Result<()> {
+        let Some(item) = self.get_blanked(key)? else { return Ok(()) };
         let edit = self.take_edit(key);
-        self.draft(key, Some(Item { value, life: Life::For(ttl) }), edit)
+        self.draft(key, Some(Item { life: Life::For(ttl), ..item }), edit)
     }
 
     /// Returns whether the key had a value. Expired siblings are deleted too, because another node may have renewed them.
     pub fn delete(&mut self, key: &str) -> Result<bool> {
-        let (had_value, stored) = (self.get(key)?.is_some(), self.stored(key)?);
+        let (had_value, stored) = (self.outline(key)?.is_some(), self.stored(key)?);
         if had_value || stored.deletable().next().is_some() {
             self.deleted_records += stored.tally.records();
             self.delete_stored(key)?;
@@ -289,11 +329,5 @@ impl<'a> Keyspace<'a> {
             (_, Some(Item { value: ShownValue::String(string), life })) => Change::Set(Value::String(string), life),
             (_, Some(_)) => unreachable!("commands write only strings whole"),
         })
-    }
-
-    fn holds_only(&self, key: &str, string: &ShownValue) -> Result<bool> {
-        let stored = self.stored(key)?;
-        let is_shown = self.item_of(key, &stored)?.is_some_and(|item| item.value == *string);
-        Ok(is_shown && (stored.len() == 1 || stored.live_values(self.now).count() == 1))
     }
 }

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 
 use super::address::{Name, NameRange};
 use super::siblings::Siblings;
+use super::string::StringDigest;
+use crate::causality::Dot;
 
 /// A stored record that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +20,16 @@ pub trait KeyStates {
     /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). It keeps
     /// the stored value of a sibling that comes back without one.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
+
+    /// Like [`siblings`](Self::siblings), but may leave out long values for every caller.
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.siblings(key)
+    }
+
+    /// Returns the digest of a value that was left out, if the store has one.
+    fn digest(&self, _key: &str, _dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        Ok(None)
+    }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::change::Life;
 use super::keyspace::{Edit, Item, Keyspace, KeyspaceError, Limit, Result};
+use super::siblings::Siblings;
 use super::value::{DataType, ShownValue, Value};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,20 @@ impl ByteString {
             Self::Text(text) => text.into(),
             Self::Binary(bytes) => bytes,
         }
+    }
+}
+
+/// What a store knows of a string without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StringDigest {
+    pub length: u32,
+    /// The CRC-32.
+    pub checksum: u32,
+}
+
+impl StringDigest {
+    pub fn of(bytes: &[u8]) -> Self {
+        Self { length: bytes.len() as u32, checksum: crc32fast::hash(bytes) }
     }
 }
 
@@ -73,6 +88,36 @@ impl Keyspace<'_> {
     pub fn string(&self, key: &str) -> Result<Option<Item>> {
         let item = self.get(key)?;
         if item.as_ref().is_none_or(Item::is_string) { Ok(item) } else { Err(KeyspaceError::WrongType) }
+    }
+
+    /// Returns the length of the key's [string](Self::string); 0 if it has none.
+    pub fn string_length(&self, key: &str) -> Result<usize> {
+        let is_stored = matches!(self.edit_of(key), Edit::Nothing);
+        match self.digest(key, &self.stored(key)?)?.filter(|_| is_stored) {
+            Some(digest) => Ok(self.outline(key)?.map_or(0, |_| digest.length as usize)),
+            None => Ok(self.string(key)?.map_or(0, |item| item.value.bytes().len())),
+        }
+    }
+
+    /// Returns the digest of a key that holds only a string which is not loaded.
+    fn digest(&self, key: &str, stored: &Siblings) -> Result<Option<StringDigest>> {
+        let only = stored.only_string().filter(|only| !only.value.is_loaded());
+        Ok(only.map_or(Ok(None), |only| self.records.digest(key, only.dot))?)
+    }
+
+    /// Whether the key showed this string before the transaction, and no other value.
+    pub(super) fn holds_only(&self, key: &str, string: &ShownValue) -> Result<bool> {
+        let mut stored = self.stored(key)?;
+        if stored.len() != 1 && stored.live_values(self.now()).count() != 1 {
+            return Ok(false);
+        }
+        if !stored.is_loaded() {
+            let differs = self.digest(key, &stored)?.is_some_and(|digest| digest != StringDigest::of(&string.bytes()));
+            // A value that can't be read is overwritten.
+            let Some(Ok(loaded)) = (!differs).then(|| self.records.siblings(key)) else { return Ok(false) };
+            stored = loaded;
+        }
+        Ok(self.item_of(key, &stored)?.is_some_and(|item| item.value == *string))
     }
 
     /// Writes a string that does not depend on the present one.

@@ -22,7 +22,6 @@ use crate::http::common::problem::{self, Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::{self, ValueBudget, vector};
 use crate::http::common::{params, query};
-use crate::storage::FetchSize;
 use crate::storage::Snapshot;
 use crate::types::{Name, NameRange, Siblings};
 
@@ -180,19 +179,11 @@ struct FingerprintWalk<'a> {
 impl FingerprintWalk<'_> {
     /// Passes each key with its siblings to `take`, in byte order.
     fn each(&self, mut take: impl FnMut(String, &Siblings) -> Result<(), Problem>) -> Result<(), Problem> {
-        let mut after: Option<String> = None;
-        let mut step = FetchSize(1);
-        loop {
+        self.snapshot.walk("", None).try_for_each(|found| {
             self.check_wanted()?;
-            let found = self.snapshot.keys("", after.as_deref(), step.0)?;
-            let is_last = found.len() < step.0;
-            step.adapt(&found);
-            after = found.last().map(|(key, _)| key.clone());
-            found.into_iter().try_for_each(|(key, siblings)| take(key, &siblings))?;
-            if is_last {
-                return Ok(());
-            }
-        }
+            let (key, siblings) = found?;
+            take(key.to_string(), &self.snapshot.load(&key, siblings)?)
+        })
     }
 
     /// Returns the fingerprint of a key with the records of its elements, hidden ones included.

@@ -33,6 +33,11 @@ impl<'a> ValueReader<'a> {
         self.show(key, &self.snapshot.siblings(key)?)
     }
 
+    /// Like [`read`](Self::read), but long strings may be [blank](Siblings::blanked).
+    pub(crate) fn read_blanked(&self, key: &str) -> Result<Siblings<ShownValue>, Problem> {
+        self.show(key, &self.snapshot.records().siblings_in_line(key)?.blanked())
+    }
+
     /// Returns the values that clients see of stored siblings. An empty collection is no value.
     pub(crate) fn show(&self, key: &str, stored: &Siblings) -> Result<Siblings<ShownValue>, Problem> {
         let shown = stored.show(self.now);

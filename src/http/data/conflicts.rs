@@ -5,7 +5,7 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::{self, KeyRange};
+use super::paging::KeyRange;
 use super::{DataState, SharedDataState, session};
 use crate::http::common::access::KeyAccess;
 use crate::http::common::encoding::Encoding;
@@ -62,14 +62,14 @@ fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Respon
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut shown, mut more) = (Vec::new(), false);
-    for found in paging::conflicts(&*snapshot, range) {
-        let (key, siblings) = found?;
-        let siblings = reader.show(&key, &siblings)?;
-        if siblings.len() < 2 {
+    for found in snapshot.walk_conflicts(&range.prefix, range.after.as_deref()) {
+        let (key, stored) = found?;
+        if reader.show(&key, &stored.clone().blanked())?.len() < 2 {
             continue;
         }
         if shown.len() < limit
-            && let Some(view) = reader.siblings(key.into(), &siblings, Resolve::All, encoding)?
+            && let siblings = reader.show(&key, &snapshot.load(&key, stored)?)?
+            && let Some(view) = reader.siblings(key.to_string().into(), &siblings, Resolve::All, encoding)?
         {
             shown.push(view);
         } else {

@@ -5,7 +5,6 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::{self, KeyRange};
 use super::write::{self, WriteRequest};
 use super::{DataState, SharedDataState, session};
 use crate::causality::{CausalContext, Dot};
@@ -80,7 +79,7 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
 
     let (scanned, replaces) = (state.clone(), write.replaces.clone());
     let DeleteBatch { entries, deleted, more, context } =
-        state.answers.scan(0, move || DeleteBatch::select(&scanned, prefix, replaces)).await?;
+        state.answers.scan(0, move || DeleteBatch::select(&scanned, &prefix, replaces)).await?;
     if entries.is_empty() {
         let context = &context::encode(&context);
         return Ok(view::json_with_context(
@@ -107,7 +106,7 @@ struct DeleteBatch {
 impl DeleteBatch {
     /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
     /// included, because a touch on another node could bring them back.
-    fn select(state: &DataState, prefix: String, replaces: Replaces) -> Result<Self, Problem> {
+    fn select(state: &DataState, prefix: &str, replaces: Replaces) -> Result<Self, Problem> {
         let limits = &state.options.limits;
         let (snapshot, view, now) = (state.node.snapshot()?, state.node.view(), state.node.cluster_time());
         let is_replaced = |dot| match &replaces {
@@ -117,7 +116,7 @@ impl DeleteBatch {
         let (mut entries, mut deleted, mut more) = (Vec::new(), 0, false);
         let reader = ValueReader::new(&*snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
-        for found in paging::keys(&*snapshot, KeyRange { prefix, after: None, limit: limits.entries }) {
+        for found in snapshot.walk(prefix, None) {
             let (key, siblings) = found?;
             if !siblings.deletable().any(is_replaced) {
                 continue;
@@ -126,8 +125,8 @@ impl DeleteBatch {
                 more = true;
                 break;
             }
-            deleted += usize::from(!reader.show(&key, &siblings)?.is_empty());
-            entries.push((key.into(), Change::Delete));
+            deleted += usize::from(!reader.show(&key, &siblings.blanked())?.is_empty());
+            entries.push((key, Change::Delete));
         }
         let context = match replaces {
             Replaces::Held => CausalContext::of_state(snapshot.vector().clone()),

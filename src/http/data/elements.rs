@@ -130,7 +130,7 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
     let (snapshot, max_bytes) = (state.node.snapshot()?, state.options.limits.answer_bytes);
     let context = state.contexts.of(snapshot.vector());
     let mut page = ElementsPage { context: &context.text, ..ElementsPage::default() };
-    let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read(&key)?;
+    let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read_blanked(&key)?;
     if siblings.is_empty() {
         return Ok(view::json_of_state(catching_up, &page, page.context));
     }

@@ -7,7 +7,7 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::{self, KeyRange};
+use super::paging::KeyRange;
 use super::{DataState, SharedDataState, session};
 use crate::http::common::access::KeyAccess;
 use crate::http::common::encoding::{EncodedValue, Encoding};
@@ -137,9 +137,12 @@ fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<E
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
-    for found in paging::keys(&*snapshot, range) {
-        let (key, siblings) = found?;
-        let siblings = reader.show(&key, &siblings)?;
+    for found in snapshot.walk(&range.prefix, range.after.as_deref()) {
+        let (key, stored) = found?;
+        let mut siblings = reader.show(&key, &stored.clone().blanked())?;
+        if encoding.is_some() && !stored.is_loaded() && !siblings.is_empty() && keys.len() < limit {
+            siblings = reader.show(&key, &snapshot.load(&key, stored)?)?;
+        }
         let Some(shown) = resolve.shown(&siblings) else { continue };
         let listed = match encoding {
             _ if keys.len() == limit => None,
@@ -152,7 +155,7 @@ fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<E
             next = keys.last().map(|last| last.key.clone());
             break;
         };
-        keys.push(ListedKeyView { key, siblings: siblings.len(), ..listed });
+        keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), ..listed });
     }
     Ok(KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next })
 }

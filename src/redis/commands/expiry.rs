@@ -5,7 +5,7 @@ use crate::redis::call::Call;
 use crate::redis::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
 use crate::redis::numbers::integer;
 use crate::redis::reply::Reply;
-use crate::types::{Item, Ttl};
+use crate::types::{Outline, Ttl};
 
 /// How a command counts time.
 #[derive(Clone, Copy, PartialEq)]
@@ -59,14 +59,14 @@ pub(super) fn ttl_until(end_ms: i64, now: WallMs) -> Option<Ttl> {
 pub(super) fn set_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let (key, time, [nx, xx, gt, lt]) = (call.key()?, call.bytes()?, conditions(call)?);
     let (end, now) = (form.end(call, time)?, call.keys.now());
-    let Some(Item { value, life, .. }) = call.keys.get(&key)? else { return Ok(false.into()) };
+    let Some(Outline { life, .. }) = call.keys.outline(&key)? else { return Ok(false.into()) };
     let is_excluded = match life.end(now).map(|old| old.0.cast_signed()) {
         None => xx || gt,
         Some(old) => nx || (gt && end <= old) || (lt && end >= old),
     };
     match ttl_until(end, now) {
         _ if is_excluded => return Ok(false.into()),
-        Some(ttl) => call.keys.renew(&key, value, ttl)?,
+        Some(ttl) => call.keys.renew(&key, ttl)?,
         None => call.keys.delete_stored(&key)?,
     }
     Ok(true.into())
@@ -90,15 +90,16 @@ fn conditions(call: &mut Call) -> Result<[bool; 4]> {
 
 pub(super) fn persist(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let expiring = call.keys.get(&key)?.filter(|item| item.life.end(call.keys.now()).is_some());
-    let Some(item) = expiring else { return Ok(false.into()) };
-    call.keys.renew(&key, item.value, Ttl::Unlimited)?;
-    Ok(true.into())
+    let expires = call.keys.outline(&key)?.is_some_and(|item| item.life.end(call.keys.now()).is_some());
+    if expires {
+        call.keys.renew(&key, Ttl::Unlimited)?;
+    }
+    Ok(expires.into())
 }
 
 pub(super) fn get_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let key = call.key()?;
-    Ok(Reply::Integer(match call.keys.get(&key)?.map(|item| item.life.end(call.keys.now())) {
+    Ok(Reply::Integer(match call.keys.outline(&key)?.map(|item| item.life.end(call.keys.now())) {
         None => -2,
         Some(None) => -1,
         Some(Some(end)) => (end.0.cast_signed() - form.zero_ms(call)).saturating_add(form.unit_ms / 2) / form.unit_ms,

@@ -3,7 +3,7 @@
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::reply::{OK, Reply};
-use crate::types::{CollectionType, DataType, Item};
+use crate::types::{CollectionType, DataType, Outline};
 
 const SAME_KEY: CommandError = error("source and destination objects are the same");
 
@@ -14,16 +14,16 @@ pub(super) fn del(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn exists(call: &mut Call) -> Result<Reply> {
     let keys = call.all_keys()?;
-    keys.iter().map(|key| Ok(usize::from(call.keys.get(key)?.is_some()))).sum::<Result<usize>>().map(Reply::from)
+    keys.iter().map(|key| Ok(usize::from(call.keys.outline(key)?.is_some()))).sum::<Result<usize>>().map(Reply::from)
 }
 
 pub(super) fn type_of(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    Ok(Reply::Status(call.keys.get(&key)?.as_ref().map_or("none", type_name)))
+    Ok(Reply::Status(call.keys.outline(&key)?.map_or("none", type_name)))
 }
 
-pub(super) fn type_name(item: &Item) -> &'static str {
-    match item.value.data_type() {
+pub(super) fn type_name(outline: Outline) -> &'static str {
+    match outline.data_type {
         DataType::String | DataType::Counter => "string",
         DataType::Collection(CollectionType::Hash) => "hash",
         DataType::Collection(CollectionType::Set) => "set",
@@ -40,7 +40,7 @@ pub(super) fn renamenx(call: &mut Call) -> Result<Reply> {
 
 fn rename_key(call: &mut Call, may_replace: bool) -> Result<bool> {
     let (from, to) = (call.key()?, call.key()?);
-    call.keys.get(&from)?.ok_or(error("no such key"))?;
+    call.keys.outline(&from)?.ok_or(error("no such key"))?;
     Ok(from != to && move_key(call, &from, &to, may_replace)?)
 }
 
@@ -78,8 +78,8 @@ fn copy_key(call: &mut Call, from: &str, to: &str, may_replace: bool) -> Result<
     if from == to {
         return Err(SAME_KEY);
     }
-    match call.keys.get(from)? {
-        Some(_) if may_replace || call.keys.get(to)?.is_none() => Ok(call.keys.copy(from, to).map(|()| true)?),
+    match call.keys.outline(from)? {
+        Some(_) if may_replace || call.keys.outline(to)?.is_none() => Ok(call.keys.copy(from, to).map(|()| true)?),
         _ => Ok(false),
     }
 }

@@ -106,6 +106,8 @@ pub(super) enum Flag {
     Alone,
     /// Outside a transaction, [`wait_for_peers`] comes first.
     WaitsForPeers,
+    /// Needs the exact number of keys.
+    CountsKeys,
     /// Begins a transaction: the following commands are queued.
     Begins,
     /// Runs the queued commands.

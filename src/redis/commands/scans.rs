@@ -1,83 +1,86 @@
 //! Commands that walk over many keys. A pattern that begins with plain text reads only the keys with that prefix.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::keys::type_name;
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{OK, Reply, check_size};
-use crate::storage::FetchSize;
+use crate::storage::{Snapshot, StoredKeys};
 use crate::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
-use crate::types::{Item, Key};
+use crate::types::{DataType, Key, Keyspace, Outline, Siblings};
 
 const DEFAULT_COUNT: usize = 10;
+/// `SCAN` counts so many expired keys as one, so that a client needs few requests to get past them.
+const EXPIRED_PER_KEY: usize = 1_000;
 /// The store can't find the n-th key, so `RANDOMKEY` chooses among the first ones.
 const RANDOM_CHOICES: usize = 1_000;
 
 pub(super) const UNKNOWN_CURSOR: CommandError =
     error("invalid cursor: it is too old or from another node; begin again with 0");
 
-/// A walk over the stored keys with a prefix, in byte order.
-struct KeyWalk {
+/// A walk over the keys with a prefix, in byte order. It reads no long values.
+struct KeyWalk<'a> {
+    snapshot: &'a dyn Snapshot,
     prefix: String,
     /// `None` for all databases.
     database: Option<usize>,
-    page: btree_map::IntoIter<Key, Option<Item>>,
-    /// The key after which the next page begins.
-    after: Option<Key>,
-    is_last_page: bool,
-    size: FetchSize,
+    stored: StoredKeys<'a>,
+    /// The next of the stored keys, if it was read already.
+    ahead: Option<(Key, Siblings)>,
+    /// The remaining keys that may differ from the snapshot.
+    changed: BTreeSet<Key>,
+    /// The bytes of the values that came with their keys.
+    read_bytes: usize,
 }
 
-impl KeyWalk {
-    fn new(call: &Call, database: Option<usize>, pattern: Glob, after: Option<Key>) -> Result<Self> {
+impl<'a> KeyWalk<'a> {
+    fn new(call: &Call<'a, '_>, database: Option<usize>, pattern: Glob, after: Option<&str>) -> Result<Self> {
         let prefix = stored_prefix(database.unwrap_or(0), &pattern.prefix());
         call.check_covered(&prefix, "all keys with the prefix")?;
-        let size = FetchSize(DEFAULT_COUNT + 1);
-        Ok(Self { prefix, database, page: btree_map::IntoIter::default(), after, is_last_page: false, size })
+        let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
+        let changed = changed.filter(|key| key.starts_with(&prefix) && Some(&key[..]) > after && is_in(database, key));
+        let (snapshot, changed) = (&*call.reader.snapshot, changed.cloned().collect());
+        let stored = snapshot.walk(&prefix, after);
+        Ok(Self { snapshot, prefix, database, stored, ahead: None, changed, read_bytes: 0 })
     }
 
-    fn of_session(call: &Call, pattern: Glob) -> Result<Self> {
+    fn of_session(call: &Call<'a, '_>, pattern: Glob) -> Result<Self> {
         Self::new(call, Some(call.session.database), pattern, None)
     }
 
-    /// Returns the next key, and its item if that is live.
-    fn next(&mut self, call: &Call) -> Result<Option<(Key, Option<Item>)>> {
-        let database = self.database;
-        let is_inside = |key: &str| database.is_none_or(|database| database_of(key) == database);
-        loop {
-            let found = self.page.find(|(key, _)| is_inside(key));
-            if found.is_some() || self.is_last_page {
-                return Ok(found);
-            }
-            call.check_duration()?;
-            let next = self.read_page(call)?;
-            self.is_last_page = next.is_none();
-            // The other databases lie in the middle of database 0.
-            let end_of_database = |key: &str| Key::from(format!("{}{}", DATABASES[database_of(key)], char::MAX));
-            self.after = next.map(|key| if is_inside(&key) { key } else { end_of_database(&key).max(key) });
+    /// Returns the next key, and its outline if it is live.
+    fn next(&mut self, call: &Call) -> Result<Option<(Key, Option<Outline>)>> {
+        call.check_duration()?;
+        self.read_ahead()?;
+        let is_next = |changed: &Key| self.ahead.as_ref().is_none_or(|(stored, _)| changed <= stored);
+        if self.changed.first().is_some_and(is_next)
+            && let Some(key) = self.changed.pop_first()
+        {
+            self.ahead.take_if(|(stored, _)| *stored == key);
+            return Ok(Some((key.clone(), call.keys.outline(&key)?)));
         }
+        let Some((key, siblings)) = self.ahead.take() else { return Ok(None) };
+        let outline = call.keys.outline_of(&key, siblings)?;
+        Ok(Some((key, outline)))
     }
 
-    /// Reads the next stored keys, and lays the changed ones over them. Returns the last key if more may follow.
-    fn read_page(&mut self, call: &Call) -> Result<Option<Key>> {
-        let (prefix, after) = (&self.prefix, self.after.as_deref());
-        let stored = call.reader.snapshot.keys(prefix, after, self.size.0)?;
-        let last = stored.last().filter(|_| stored.len() == self.size.0).map(|(key, _)| Key::from(&key[..]));
-        self.size.adapt(&stored);
-        let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
-        let mut keys = BTreeMap::new();
-        for (key, siblings) in stored.iter().filter(|(_, siblings)| siblings.deletable().next().is_some()) {
-            keys.insert(key[..].into(), call.keys.item_of(key, siblings)?);
-        }
-        for key in changed {
-            if key.starts_with(prefix) && Some(&**key) > after && last.as_ref().is_none_or(|last| key <= last) {
-                keys.insert(key.clone(), call.keys.get(key)?);
+    fn read_ahead(&mut self) -> Result<()> {
+        while self.ahead.is_none()
+            && let Some((key, siblings)) = self.stored.next().transpose()?
+        {
+            if is_in(self.database, &key) {
+                self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
+                self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.deletable().next().is_some());
+            } else {
+                // The other databases lie in the middle of database 0.
+                let end_of_database = format!("{}{}", DATABASES[database_of(&key)], char::MAX);
+                self.stored = self.snapshot.walk(&self.prefix, Some(end_of_database.as_str().max(&key)));
             }
         }
-        self.page = keys.into_iter();
-        Ok(last)
+        Ok(())
     }
 
     fn next_live(&mut self, call: &Call) -> Result<Option<Key>> {
@@ -88,6 +91,10 @@ impl KeyWalk {
         }
         Ok(None)
     }
+}
+
+fn is_in(database: Option<usize>, key: &str) -> bool {
+    database.is_none_or(|database| database_of(key) == database)
 }
 
 pub(super) struct ScanOptions<'a> {
@@ -123,19 +130,20 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
     let (cursor, options) = (take_cursor(call)?, ScanOptions::take(call, true)?);
     let find = || call.server.cursors.find(cursor).and_then(|key| std::str::from_utf8(&key).ok().map(Key::from));
     let mut last = if cursor == 0 { None } else { Some(find().ok_or(UNKNOWN_CURSOR)?) };
-    let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.clone())?;
+    let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.as_deref())?;
     let (limits, mut names, mut visited, mut bytes) = (call.server.options.limits, Vec::new(), 0, 0);
     let cursor = loop {
         let Some((key, item)) = walk.next(call)? else { break 0 };
-        let is_full = visited >= options.count.min(limits.entries) || bytes > limits.answer_bytes / 2;
+        let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.answer_bytes / 2;
         if let Some(last) = last.filter(|_| is_full) {
             break call.server.cursors.remember(last.into());
         }
-        let has_type = |item: Item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(&item));
+        let has_type = |item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(item));
         if item.is_some_and(has_type) && options.pattern.matches(&name_of(&key)) {
             names.push(name_of(&key)[..].into());
         }
-        (visited, bytes, last) = (visited + 1, bytes + key.len(), Some(key));
+        let (weight, length) = if item.is_some() { (EXPIRED_PER_KEY, key.len()) } else { (1, 0) };
+        (visited, bytes, last) = (visited + weight, bytes + length, Some(key));
     };
     Ok(Reply::array([cursor.to_string()[..].into(), Reply::Array(names)]))
 }
@@ -154,9 +162,15 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
-    let (mut walk, mut count) = (KeyWalk::of_session(call, Glob::ALL)?, 0);
-    while walk.next_live(call)?.is_some() {
-        count += 1;
+    let (database, now) = (call.session.database, call.keys.now());
+    call.check_covered(DATABASES[database], "all keys with the prefix")?;
+    let counted = call.reader.counted.clone().map_or_else(|| call.server.node.count_keys(now).map(Arc::new), Ok)?;
+    // In a transaction, the counted state may already have some of the staged writes.
+    let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
+    let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
+    let mut count = counted.databases[database].keys.cast_signed();
+    for key in changed.filter(|key| database_of(key) == database).collect::<BTreeSet<_>>() {
+        count += i64::from(call.keys.outline(key)?.is_some()) - i64::from(before.outline(key)?.is_some());
     }
     Ok(Reply::Integer(count))
 }
@@ -169,21 +183,20 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
 
 /// Deletes as many keys as suit one op. If more remain, it notes in the session where it stopped, and is called again.
 pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
-    /// The walk reads the values, and other writes wait meanwhile.
+    /// The walk reads the values that are in their keys' records, and other writes wait meanwhile.
     const MAX_READ_BYTES: usize = 16 << 20;
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
         return Err(SYNTAX);
     }
     let after = call.session.flushed_through.take();
-    let (mut walk, mut read_bytes) = (KeyWalk::new(call, database, Glob::ALL, after)?, 0);
+    let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     while let Some((key, item)) = walk.next(call)? {
-        if item.as_ref().is_some_and(|item| item.is_string()) {
+        if item.is_some_and(|item| !matches!(item.data_type, DataType::Collection(_))) {
             call.keys.delete_stored(&key)?;
         } else {
             call.keys.delete(&key)?;
         }
-        read_bytes += item.map_or(0, |item| item.value.size());
-        if call.transaction.is_none() && (call.keys.is_full() || read_bytes > MAX_READ_BYTES) {
+        if call.transaction.is_none() && (call.keys.is_full() || walk.read_bytes > MAX_READ_BYTES) {
             call.session.flushed_through = Some(key);
             break;
         }

@@ -74,15 +74,17 @@ fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) ->
     let old = if options.returns_old {
         call.require(Scope::Read)?;
         call.keys.string(key)?
-    } else if keeps_life || options.must_exist.is_some() {
-        call.keys.get(key)?
     } else {
         None
     };
-    let applies = options.must_exist.is_none_or(|must_exist| must_exist == old.is_some());
+    let life =
+        if keeps_life || options.must_exist.is_some() { call.keys.outline(key)?.map(|it| it.life) } else { None };
+    let applies = options.must_exist.is_none_or(|must_exist| must_exist == life.is_some());
     match ttl {
         _ if !applies => {}
-        Some(ttl) => call.keys.set(key, value, if keeps_life { Life::kept(old.as_ref()) } else { Life::For(ttl) })?,
+        Some(ttl) => {
+            call.keys.set(key, value, if keeps_life { life.unwrap_or(Life::UNLIMITED) } else { Life::For(ttl) })?
+        }
         None => drop(call.keys.delete(key)?),
     }
     Ok(if options.returns_old { value_of(old) } else { applies.then_some(OK).into() })
@@ -110,7 +112,7 @@ pub(super) fn getex(call: &mut Call) -> Result<Reply> {
     let Some(Item { value, life, .. }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
     match options.ttl(call)? {
         Some(Ttl::Unlimited) if options.life.is_none() || life.end(call.keys.now()).is_none() => {}
-        Some(ttl) => call.keys.renew(&key, value.clone(), ttl)?,
+        Some(ttl) => call.keys.renew(&key, ttl)?,
         None => call.keys.delete_stored(&key)?,
     }
     Ok(value.into())
@@ -139,7 +141,7 @@ pub(super) fn mset(call: &mut Call) -> Result<Reply> {
 pub(super) fn msetnx(call: &mut Call) -> Result<Reply> {
     call.check_key_count(call.args.len() / 2)?;
     for (name, _) in call.pairs()? {
-        if call.keys.get(&call.key_in(call.session.database, name)?)?.is_some() {
+        if call.keys.outline(&call.key_in(call.session.database, name)?)?.is_some() {
             return Ok(false.into());
         }
     }
@@ -160,7 +162,7 @@ pub(super) fn append(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn strlen(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    Ok(bytes_of(call.keys.string(&key)?.as_ref()).len().into())
+    Ok(call.keys.string_length(&key)?.into())
 }
 
 pub(super) fn getrange(call: &mut Call) -> Result<Reply> {

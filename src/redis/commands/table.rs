@@ -1,7 +1,9 @@
 //! All commands. `COMMAND` and the list in docs/redis.md are made from this table.
 
 use super::Access::{Keyless, Open, Read, Scan, Update, Write};
-use super::Flag::{Alone, Begins, Closes, Commits, Discards, LogsOut, NotInMulti, OnlyInMulti, WaitsForPeers};
+use super::Flag::{
+    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, OnlyInMulti, WaitsForPeers,
+};
 use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Sets, Strings, Transactions};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
@@ -121,7 +123,7 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Scans, "scan", -2, Scan, scans::scan, "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         "Returns the next keys, in byte order"),
     command(Scans, "keys", 2, Scan, scans::keys, "pattern", "Returns all matching keys"),
-    command(Scans, "dbsize", 1, Scan, scans::dbsize, "", "Counts the keys by reading them all"),
+    command(Scans, "dbsize", 1, Scan, scans::dbsize, "", "Returns the number of keys").with(&[CountsKeys]),
     command(Scans, "randomkey", 1, Scan, scans::randomkey, "", "Returns one of the first 1,000 keys"),
     command(Scans, "flushdb", -1, Write, |call| scans::flush(call, Some(call.session.database)),
         "[ASYNC|SYNC]", "Deletes the keys of the database"),

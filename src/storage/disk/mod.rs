@@ -13,6 +13,7 @@
 //!
 //! No other process may open the directory or change its files.
 
+mod census;
 mod commits;
 mod compactor;
 mod directory;
@@ -36,9 +37,11 @@ mod strays;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod value_files;
 mod write_buffer;
 
+pub use census::CountedKeys;
 pub use directory_builder::DirectoryBuilder;
 pub use state_transfer::StateBuilder;
 
@@ -50,6 +53,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 
+use self::census::Census;
 use self::commits::{CommitState, base};
 use self::directory::{BASE_FORMAT, LockedDirectory};
 use self::engine::Engine;
@@ -121,6 +125,7 @@ pub struct DiskStorage {
     shared: SharedParts,
     commits: Mutex<CommitState>,
     generations: Generations,
+    census: Census,
     is_cut_off: AtomicBool,
     path: PathBuf,
 }
@@ -173,7 +178,10 @@ impl DiskStorage {
             reclaimer: Reclaimer::default(),
         });
         let path = path.to_owned();
-        Ok((Self { log_id, shared, commits, generations, is_cut_off: false.into(), path }, recovered))
+        Ok((
+            Self { log_id, shared, commits, generations, census: Census::default(), is_cut_off: false.into(), path },
+            recovered,
+        ))
     }
 
     /// Returns the ops in these ranges, in order of position, as many as `limit` allows (at least one, if there is
@@ -249,6 +257,7 @@ impl DiskStorage {
         let mut commits = self.lock_commits()?;
         builder.check(&self.shared)?;
         let installed = commits.install(*builder, self.generations.options)?;
+        self.census.reset();
         self.publish(&commits);
         Ok(installed)
     }
@@ -327,7 +336,7 @@ impl Storage for DiskStorage {
         commits.failed = true;
         check_order(commits.appender.last_position(), &batch.appends, checkpoint)?;
         commits.write(batch, checkpoint, self.is_cut_off.load(Relaxed))?;
-        self.publish(&commits);
+        self.publish_commit(batch, DiskSnapshot::take(commits.keys.clone(), checkpoint));
         commits.failed = false;
         Ok(())
     }
@@ -375,7 +384,7 @@ impl Storage for DiskStorage {
 
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        Ok(self.shared.published.load().siblings_in_line(key)?)
+        Ok(self.shared.published.load().uncached_in_line(key)?)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -1,6 +1,8 @@
 //! Out-of-line values: those that a key's record does not contain. A write that keeps such a value neither reads nor
-//! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a key with several
-//! values stores the longer ones in records of their own.
+//! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a large value has a
+//! record of its own, and so have the longer values of a key that has several.
+
+use lsm_tree::SeqNo;
 
 use super::directory::OUT_OF_LINE_FORMAT;
 use super::engine::{Engine, EngineWrite};
@@ -11,16 +13,28 @@ use crate::causality::Dot;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::format::siblings::{KeyRecord, ValuePointer};
 use crate::storage::StorageError;
-use crate::types::{Sibling, Siblings, Value};
+use crate::types::{Sibling, Siblings, StringDigest, Value};
 
-/// Smaller values stay in the key's record: another lookup would cost more than rewriting them.
+/// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
 const MIN_BYTES: usize = 512;
 
-fn wants_own_record(key: &str, sibling: &Sibling) -> bool {
+/// As large as a block of a table.
+const PADDING: [u8; 4 << 10] = [0; _];
+
+fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
     // The key of a value's record contains the client's key, and the engine limits the length of keys. The record does
     // not name the type of its value, so it holds only strings.
     key.len() + RecordKey::VALUE_BYTES <= MAX_KEY_BYTES
-        && sibling.value.string().is_some_and(|string| string.as_bytes().len() >= MIN_BYTES)
+        && sibling.value.string().is_some_and(|string| string.as_bytes().len() >= min_bytes)
+}
+
+/// Writes the record of a value.
+fn put_value(write: &EngineWrite, key: &str, dot: Dot, bytes: &[u8]) {
+    let padding = RecordKey::Padding.encode();
+    if bytes.len() >= Value::LARGE_BYTES && write.before.buffers[0].get(&padding, SeqNo::MAX).is_none() {
+        write.put(&padding, Some(&PADDING));
+    }
+    write.put(&RecordKey::Value(dot, key).encode(), Some(bytes));
 }
 
 /// Iterates over the siblings whose values have records of their own.
@@ -70,8 +84,9 @@ impl Engine {
         siblings: &Siblings,
         pointers: Vec<ValuePointer>,
     ) {
-        let mut unused: Vec<_> = with_own_records(before).collect();
+        let (mut unused, mut digests): (Vec<_>, _) = (with_own_records(before).collect(), Vec::new());
         let is_conflict = siblings.value_count() > 1;
+        let min_bytes = if is_conflict { MIN_BYTES } else { Value::LARGE_BYTES };
         let stored = siblings.iter().map(|sibling| {
             let dot = sibling.dot;
             // The value may have moved into the record since the replica read the sibling.
@@ -79,21 +94,22 @@ impl Engine {
             let in_line = if pointers.iter().any(|pointer| pointer.dot == dot) {
                 None
             } else if unused.contains(&dot) {
-                let last = (!is_conflict).then(|| self.value(&write.before, key, before, dot).ok()).flatten();
+                let digest = before.digest(dot);
+                let stays = is_conflict || digest.is_some_and(|digest| digest.length as usize >= min_bytes);
+                let last = (!stays).then(|| self.value(&write.before, key, before, dot).ok()).flatten();
                 unused.retain(|other| *other != dot || last.is_some());
+                digests.extend(digest.filter(|_| last.is_none()).map(|digest| (dot, digest)));
                 last
-            } else if is_conflict
-                && wants_own_record(key, source)
-                && self.directory.allow_out_of_line(OUT_OF_LINE_FORMAT)
-            {
-                write.put(&RecordKey::Value(dot, key).encode(), Some(&source.value.bytes()));
+            } else if wants_own_record(key, source, min_bytes) && self.directory.allow_out_of_line(OUT_OF_LINE_FORMAT) {
+                put_value(write, key, dot, &source.value.bytes());
+                digests.push((dot, StringDigest::of(&source.value.bytes())));
                 None
             } else {
                 Some(source.value.clone())
             };
             sibling.with(in_line.unwrap_or(Value::NotLoaded), sibling.expiry)
         });
-        let after = KeyRecord { siblings: siblings.with(stored.collect()), pointers };
+        let after = KeyRecord { siblings: siblings.with(stored.collect()), pointers, digests };
         for dot in unused {
             write.put(&RecordKey::Value(dot, key).encode(), None);
         }
@@ -138,7 +154,7 @@ impl Engine {
         Ok(self.key_record(version, key)?.siblings)
     }
 
-    fn key_record(&self, version: &ReadVersion, key: &str) -> Result<KeyRecord, StorageError> {
+    pub(super) fn key_record(&self, version: &ReadVersion, key: &str) -> Result<KeyRecord, StorageError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(KeyRecord::default());
         }
@@ -149,7 +165,7 @@ impl Engine {
     }
 }
 
-fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError> {
+pub(super) fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError> {
     KeyRecord::decode(record).map_err(|error| damaged(key, error))
 }
 

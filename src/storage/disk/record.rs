@@ -29,6 +29,8 @@ pub(super) enum RecordKey<'a> {
     FileUsage,
     /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
     Removal(Removal, &'a str),
+    /// Fills a block of a table. Without it, the records before it would share a block with a large value.
+    Padding,
     /// Holds the out-of-line value that an op wrote to a client's key.
     Value(Dot, &'a str),
 }
@@ -55,6 +57,7 @@ impl<'a> RecordKey<'a> {
             Self::FileUsage => b"\xfffiles",
             Self::Removal(Removal { waits_for_all: false, .. }, _) => b"\xffremoval/",
             Self::Removal(Removal { waits_for_all: true, .. }, _) => b"\xffremoval-all/",
+            Self::Padding => b"\xffvalue",
             Self::Value(..) => VALUE_TAG,
         }
     }
@@ -72,7 +75,7 @@ impl<'a> RecordKey<'a> {
             Self::Element(key, name) => [tag, key.as_bytes(), &[END_OF_KEY], name].concat().into(),
             Self::Conflict(key) => [tag, key.as_bytes()].concat().into(),
             Self::Ancestry(origin) => [tag, &pair(origin.node, origin.incarnation.0)].concat().into(),
-            Self::Checkpoint | Self::FileUsage => tag.into(),
+            Self::Checkpoint | Self::FileUsage | Self::Padding => tag.into(),
             Self::Removal(Removal { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
             }

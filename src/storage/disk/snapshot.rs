@@ -8,13 +8,16 @@ use lsm_tree::{UserKey, UserValue};
 use super::elements::{SMALL_RECORDS, SmallCollection};
 use super::generation::KeyStore;
 use super::indexes::removal_key;
+use super::out_of_line;
 use super::read_versions::ReadVersion;
 use super::record::{RecordKey, RecordRange};
-use crate::causality::VersionVector;
+use crate::causality::{Dot, VersionVector};
 use crate::format;
 use crate::replica::Checkpoint;
-use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError};
-use crate::types::{Address, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable};
+use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
+use crate::types::{
+    Address, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, StringDigest, Unreadable,
+};
 
 #[derive(Clone)]
 pub(super) struct DiskSnapshot {
@@ -88,7 +91,7 @@ impl DiskSnapshot {
         if let Some(cached) = self.keys.small_collections.get(key, self.position) {
             return Ok(Some(cached));
         }
-        let count = self.siblings_in_line(key)?.tally.records();
+        let count = self.uncached_in_line(key)?.tally.records();
         if count > SMALL_RECORDS {
             return Ok(None);
         }
@@ -117,19 +120,11 @@ impl DiskSnapshot {
         self.position
     }
 
-    /// The siblings of a key, without the values that are stored out of line.
-    pub(super) fn siblings_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
+    /// The siblings of a key, without the values that are stored out of line. Does not cache them.
+    pub(super) fn uncached_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
             None => self.keys.engine().siblings_in_line(&self.version, key),
-        }
-    }
-
-    /// The siblings of a key, without caching them.
-    pub(super) fn siblings_uncached(&self, key: &str) -> Result<Siblings, StorageError> {
-        match self.keys.hot.get(key, self.position) {
-            Some(siblings) => Ok(siblings),
-            None => self.keys.engine().siblings(&self.version, key),
         }
     }
 
@@ -180,14 +175,20 @@ impl Snapshot for DiskSnapshot {
         self
     }
 
-    fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
-        let mut keys = Vec::new();
-        for record in self.listed(RecordRange::of(RecordKey::Siblings, prefix, after)).take(limit) {
-            let (key, value) = record?;
-            let (key, siblings) = decode(&self.keys, &self.version, &key, &value)?;
-            keys.push((key.to_owned(), siblings));
+    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
+        Box::new(self.listed(RecordRange::of(RecordKey::Siblings, prefix, after)).map(|record| {
+            let (key, record) = record?;
+            let decoded = text(&key).and_then(|key| Ok((key.into(), out_of_line::decode(key, &record)?.siblings)));
+            self.keys.engine().track_damage(decoded)
+        }))
+    }
+
+    fn load(&self, key: &str, siblings: Siblings) -> Result<Siblings, StorageError> {
+        if siblings.is_loaded() {
+            return Ok(siblings);
         }
-        Ok(keys)
+        // A walk must not displace the keys that are read often.
+        self.keys.hot.get(key, self.position).map_or_else(|| self.keys.engine().siblings(&self.version, key), Ok)
     }
 
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
@@ -212,7 +213,7 @@ impl Snapshot for DiskSnapshot {
             && let Some((record, key)) = records.next().transpose()?
         {
             let key = self.keys.engine().track_damage(text(&key).map(Key::from))?;
-            match self.siblings_in_line(&key)?.summary().removal {
+            match self.uncached_in_line(&key)?.summary().removal {
                 Some(due) if removal_key(due, &key) == *record => keys.push(key),
                 _ => self.keys.stale_removals.note(&record, key),
             }
@@ -220,26 +221,33 @@ impl Snapshot for DiskSnapshot {
         Ok(keys)
     }
 
-    fn conflicts(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(String, Siblings)>, StorageError> {
-        let mut keys = Vec::new();
-        for record in self.stored(RecordRange::of(RecordKey::Conflict, prefix, after)).take(limit) {
+    fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
+        Box::new(self.stored(RecordRange::of(RecordKey::Conflict, prefix, after)).map(|record| {
             let (key, _) = record?;
-            let key = self.keys.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?.to_owned();
-            let siblings = self.siblings_uncached(&key)?;
-            keys.push((key, siblings));
-        }
-        Ok(keys)
+            let key = self.keys.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?;
+            Ok((key.into(), self.uncached_in_line(key)?))
+        }))
     }
 }
 
 impl KeyStates for DiskSnapshot {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(Snapshot::siblings(self, key)?)
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        if let Some(siblings) = self.keys.hot.get(key, self.position) {
+            return Ok(siblings);
+        }
+        let siblings = self.keys.engine().siblings_in_line(&self.version, key)?;
+        if siblings.is_loaded() {
+            self.keys.hot.keep(key, self.position, &siblings);
+        }
+        Ok(siblings)
+    }
+
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        Ok(self.keys.engine().key_record(&self.version, key)?.digest(dot))
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -8,7 +8,7 @@ use causeway::causality::VersionVector;
 use causeway::replica::{Checkpoint, KeyStates, Unreadable};
 use causeway::storage::{
     BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, MergeBase, PeerState, Snapshot, StateBuilder,
-    Storage, StorageError,
+    Storage, StorageError, StoredKeys,
 };
 use causeway::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
 
@@ -135,8 +135,13 @@ impl Snapshot for UnreadableSnapshot {
         self
     }
 
-    fn keys(&self, _: &str, _: Option<&str>, _: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
-        Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
+    fn walk(&self, _: &str, _: Option<&str>) -> StoredKeys<'_> {
+        let damaged = StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() };
+        Box::new(std::iter::once(Err(damaged)))
+    }
+
+    fn load(&self, key: &str, _: Siblings) -> Result<Siblings, StorageError> {
+        Snapshot::siblings(self, key)
     }
 
     fn chunk(&self, _: Option<&Address>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
@@ -147,7 +152,7 @@ impl Snapshot for UnreadableSnapshot {
         self.0.removals(through, limit)
     }
 
-    fn conflicts(&self, prefix: &str, _: Option<&str>, _: usize) -> Result<Vec<(String, Siblings)>, StorageError> {
-        self.keys(prefix, None, 1)
+    fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
+        self.walk(prefix, after)
     }
 }

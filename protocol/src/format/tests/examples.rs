@@ -94,7 +94,16 @@ pub(super) fn key_record() -> KeyRecord {
         length: 70_000,
         checksum: 0xdead_beef,
     };
-    KeyRecord { siblings: stored_siblings(), pointers: vec![pointer] }
+    KeyRecord { siblings: stored_siblings(), pointers: vec![pointer], digests: Vec::new() }
+}
+
+pub(super) fn key_record_with_digest() -> KeyRecord {
+    let KeyRecord { siblings, pointers, .. } = key_record();
+    KeyRecord {
+        siblings,
+        pointers: Vec::new(),
+        digests: vec![(pointers[0].dot, crate::types::StringDigest::of(b"123456789"))],
+    }
 }
 
 pub(super) fn checkpoint() -> Checkpoint {

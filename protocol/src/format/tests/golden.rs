@@ -40,6 +40,7 @@ golden!(plain_op, examples::plain_op(), op::encode, op::decode);
 golden!(siblings, examples::siblings(), siblings::encode, siblings::decode);
 golden!(stored_siblings, "directory5", examples::stored_siblings(), siblings::encode, stored_siblings_of);
 golden!(key_record, "directory7", examples::key_record(), KeyRecord::encode, KeyRecord::decode);
+golden!(key_record_with_digest, "directory7", examples::key_record_with_digest(), KeyRecord::encode, KeyRecord::decode);
 golden!(file_usage, "directory7", [(1, 70_000), (4_097, 16_384)].into(), file_usage::encode, file_usage::decode);
 golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);

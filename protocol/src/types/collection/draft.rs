@@ -82,7 +82,7 @@ impl Item {
 impl Keyspace<'_> {
     /// Like [`get`](Self::get), but fails unless the value is a collection of this type.
     pub fn collection(&self, key: &str, kind: CollectionType) -> Result<Option<Item>> {
-        let item = self.get(key)?;
+        let item = self.get_blanked(key)?;
         let is_right = item.as_ref().is_none_or(|item| item.collection().is_some_and(|it| it.kind == kind));
         if is_right { Ok(item) } else { Err(KeyspaceError::WrongType) }
     }

@@ -47,7 +47,7 @@ impl<'a> CollectionReader<'a> {
 
     /// Returns the collection for the event of the op at `position` in the log.
     pub(super) fn find(&self, key: &str, kind: CollectionType, position: u64) -> Result<CurrentCollection, Problem> {
-        let stored = self.snapshot.siblings(key)?;
+        let stored = self.snapshot.records().siblings_in_line(key)?.blanked();
         let is_head =
             |it: &&Sibling| it.value.collection_type() == Some(kind) && !matches!(it.value, Value::Renewal(_));
         let earlier_heads = stored.iter().filter(is_head).filter(|it| it.arrival < position).map(|it| it.dot).collect();

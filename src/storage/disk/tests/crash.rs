@@ -50,7 +50,7 @@ impl LogFixture {
         assert_eq!(recovered.checkpoint.vector.get(own), position);
         assert_eq!(store.ops(&[range(own, 1, 99)], ALL).unwrap().len() as u64, position);
         let length = position.checked_sub(1).map(|last| OP_BYTES[last as usize]);
-        let held = store.siblings("k").unwrap();
+        let held = store.snapshot().unwrap().siblings("k").unwrap();
         assert_eq!(values(&held).first().map(|value| value.len()), length);
         for counter in 1..=OP_BYTES.len() as u64 {
             assert_eq!(store.siblings(&format!("k{counter}")).unwrap().is_empty(), counter > position);

@@ -81,7 +81,7 @@ fn problem_after(change: impl FnOnce(&OnDisk)) -> String {
 fn corrupt_key_is_an_error_not_a_miss() {
     let (_directory, store, _) = store();
     flip_record(&store, b"k");
-    let error = store.shared.published.load().siblings_uncached("k").unwrap_err();
+    let error = store.shared.published.load().uncached_in_line("k").unwrap_err();
     assert_eq!(error.to_string(), "key 'k' is damaged: key record does not match its checksum");
     let snapshot = store.snapshot().unwrap();
     assert!(matches!(snapshot.siblings("k"), Err(StorageError::Damaged { .. })));

@@ -1,6 +1,7 @@
 //! Tests that only concern the store on disk.
 #![allow(clippy::unwrap_used)]
 
+mod census;
 mod crash;
 mod damage;
 mod directory_builder;

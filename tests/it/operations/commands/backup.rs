@@ -130,7 +130,7 @@ async fn empty_store_is_backed_up_and_restored() {
     run(&["restore", text(&file), "--data-dir", text(&data), "--node-id", "0", "--cluster", "another"]).printed();
     let identity = StoreIdentity { cluster: "another".to_owned(), node: NodeId(0) };
     let (storage, _) = DiskStorage::open(&data, &identity).unwrap();
-    assert!(storage.snapshot().unwrap().keys("", None, 9).unwrap().is_empty());
+    assert!(storage.snapshot().unwrap().walk("", None).next().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]

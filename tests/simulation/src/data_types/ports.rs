@@ -156,5 +156,5 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
 
 fn renew(keys: &mut Keyspace<'_>, key: &str, ttl: Ttl) -> Result<RedisReply, KeyspaceError> {
     let item = keys.get(key)?.filter(|item| ttl != Ttl::Unlimited || item.life.end(keys.now()).is_some());
-    Ok(RedisReply::Flag(item.map(|item| keys.renew(key, item.value, ttl)).transpose()?.is_some()))
+    Ok(RedisReply::Flag(item.map(|_| keys.renew(key, ttl)).transpose()?.is_some()))
 }

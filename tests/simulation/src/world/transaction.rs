@@ -39,7 +39,7 @@ fn execute(keys: &mut Keyspace<'_>, key: &str, command: &Command) -> Result<(), 
         Command::Set(bytes, ttl) => keys.set(key, bytes, Life::For(*ttl)),
         Command::SetKeepingTtl(bytes) => keys.set(key, bytes, Life::kept(old.as_ref())),
         Command::Delete => keys.delete(key).map(drop),
-        Command::Expire(ttl) => old.map_or(Ok(()), |old| keys.renew(key, old.value, *ttl)),
+        Command::Expire(ttl) => keys.renew(key, *ttl),
         Command::Increment(amount) => match old.as_ref().map(|old| &old.value) {
             None | Some(ShownValue::Counter(_)) => keys.add(key, old, (*amount).into()),
             Some(plain) => match plain.text().and_then(|text| text.parse::<i64>().ok()?.checked_add(*amount)) {

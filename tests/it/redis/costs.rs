@@ -1,0 +1,202 @@
+//! What commands and routes cost, in bytes read from files and in requests.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::client::Client;
+use super::{RedisNode, cluster};
+use crate::operations::commands::Run;
+use crate::support::api::send;
+use crate::support::process::{Process, causeway};
+
+const VALUE_BYTES: usize = 256 << 10;
+const KEYS: usize = 24;
+/// No cache has room for a large value, or for many keys.
+const SMALL_CACHE: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "1048576");
+
+/// Returns the bytes that a node has read, without those of compactions.
+fn read_bytes(node: &Process) -> usize {
+    let of = |task: &Path| -> Option<usize> {
+        fs::read_to_string(task.join("io")).ok()?.lines().next()?.strip_prefix("rchar: ")?.parse().ok()
+    };
+    let process = PathBuf::from(format!("/proc/{}", node.id()));
+    let tasks = || fs::read_dir(process.join("task")).unwrap().map(|task| task.unwrap().path());
+    let compacts = |task: &PathBuf| fs::read_to_string(task.join("comm")).is_ok_and(|name| name == "merge\n");
+    let compacted = || tasks().filter(compacts).filter_map(|task| of(&task)).sum::<usize>();
+    // The sum of the process also has the threads that have ended.
+    let consistent = (0..10_000).map(|_| (compacted(), of(&process).unwrap(), compacted())).find(|it| it.0 == it.2);
+    consistent.map(|(compacted, all, _)| all - compacted).expect("a compaction pauses now and then")
+}
+
+/// Returns a result, and how many bytes the node read meanwhile.
+async fn measured<T>(node: &Process, work: impl AsyncFnOnce() -> T) -> (T, usize) {
+    let before = read_bytes(node);
+    let result = work().await;
+    (result, read_bytes(node).saturating_sub(before))
+}
+
+fn large(key: usize) -> String {
+    format!("{key:08}").repeat(VALUE_BYTES / 8)
+}
+
+fn write_large(client: &mut Client) {
+    (0..KEYS).for_each(|key| drop(client.call(&format!("SET k{key} {}", large(key)))));
+}
+
+/// Returns a node that has the same keys in its tables.
+async fn restored(source: &RedisNode, directory: &TempDir) -> RedisNode {
+    let (backup, mut command) = (directory.path().join("backup"), causeway());
+    command.args(["backup", "--node", &source.process.api.url("")]).arg(&backup);
+    Run::of(command, b"").printed();
+    let mut node = RedisNode::restored_from(&backup).await;
+    node.process.crash();
+    node.process = node.launch.clone().with(SMALL_CACHE.0, SMALL_CACHE.1).start_ready().await;
+    node
+}
+
+/// Runs all that needs no value, and so deletes the keys.
+async fn check_reads_no_value(node: &RedisNode) {
+    let (mut client, api) = (node.client(), &node.process.api);
+    let other = "x".repeat(600);
+    let commands = [
+        ("DBSIZE; EXISTS k0 k1 no; TOUCH k0; TYPE k0; TTL k0".to_owned(), json!([KEYS, 2, 1, "+string", -1])),
+        ("STRLEN k0; KEYS k0*; SCAN 0 MATCH k0* TYPE string".to_owned(), json!([VALUE_BYTES, ["k0"], ["0", ["k0"]]])),
+        ("EXPIRE k1 1000; TTL k1; PERSIST k1; TTL k1".to_owned(), json!([1, 1_000, 1, -1])),
+        ("SET k2 v NX; SETNX k2 v; MSETNX k2 v; SET k2 v XX KEEPTTL".to_owned(), json!([null, 0, 0, "+OK"])),
+        (format!("SET k3 v; SET k4 {other} EX 1000; MSET k5 v"), json!(["+OK", "+OK", "+OK"])),
+        ("RENAMENX k3 k6; COPY k3 k6; RENAME k3 k6".to_owned(), json!([0, 0, "+OK"])),
+        ("WATCH k7; MULTI; DEL k7; EXEC".to_owned(), json!(["+OK", "+OK", "+QUEUED", [1]])),
+        ("DEL k8 k9; UNLINK k10; EXPIRE k11 0".to_owned(), json!([2, 1, 1])),
+    ];
+    for (commands, replies) in commands {
+        let ((), bytes) = measured(&node.process, async || client.expect(&commands, replies)).await;
+        assert!(bytes < VALUE_BYTES, "{commands:.60} read {bytes} bytes");
+    }
+    let routes = [
+        (Method::GET, "/keys?limit=100", 200),
+        (Method::GET, "/elements?key=k0", 409),
+        (Method::PUT, "/keys/k12", 200),
+        (Method::DELETE, "/keys/k13", 200),
+        (Method::DELETE, "/keys?prefix=k1", 200),
+    ];
+    for (method, path, status) in routes {
+        let (answer, bytes) = measured(&node.process, async || send(api.request(method, path)).await.unwrap()).await;
+        assert!(answer.status == status && bytes < VALUE_BYTES, "{path} read {bytes} bytes: {}", answer.status);
+    }
+    // The measure does see a value that is needed.
+    let (value, bytes) = measured(&node.process, async || client.call("EXPIRE k0 1000; GET k0")).await;
+    assert!(value == large(0) && bytes >= VALUE_BYTES, "GET read {bytes} bytes");
+    let rest = async || client.pipeline("HGET k0 f; SADD k0 m; RANDOMKEY; KEYS *; SCAN 0; FLUSHALL; DBSIZE");
+    let (replies, bytes) = measured(&node.process, rest).await;
+    assert!(replies[6] == 0 && bytes < VALUE_BYTES, "{replies:?} read {bytes} bytes");
+}
+
+#[tokio::test]
+async fn what_needs_no_value_reads_none() {
+    let (node, directory) = (RedisNode::start(&[SMALL_CACHE]).await, TempDir::new().unwrap());
+    write_large(&mut node.client());
+    let with_tables = restored(&node, &directory).await;
+    check_reads_no_value(&node).await;
+    check_reads_no_value(&with_tables).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_applies_a_touch_or_a_delete_without_the_value() {
+    let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
+    let mut client = Client::connect(ports[0]);
+    write_large(&mut client);
+    assert_eq!(client.call("WAIT 2 0"), 2);
+    let work = async || client.call("EXPIRE k0 1000; DEL k1 k2; SET k3 v; FLUSHALL; WAIT 2 0");
+    let (peers, bytes) = measured(&cluster.nodes[1], work).await;
+    assert!(peers == 2 && bytes < VALUE_BYTES, "the peer read {bytes} bytes");
+}
+
+#[tokio::test]
+async fn a_key_with_a_damaged_value_can_be_listed_overwritten_and_deleted() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    write_large(&mut client);
+    fs::remove_dir_all(node.launch.data_dir(0).join("store/keys/large")).unwrap();
+    client.expect_error("GET k0", "damaged");
+    assert_eq!(node.process.api.get("/keys").await.json()["keys"].as_array().unwrap().len(), KEYS);
+    client.expect("DEL k0; EXISTS k0 k1; KEYS k0*", json!([1, 1, []]));
+    // The same value would be a renewal, if the node could read it.
+    assert!(client.call(&format!("SET k1 {} EX 1000", large(1))) == "+OK");
+    assert_eq!(send(node.process.api.request(Method::DELETE, "/keys?prefix=k2")).await.unwrap().json()["deleted"], 5);
+    client.expect("FLUSHALL; DBSIZE", json!(["+OK", 0]));
+}
+
+#[tokio::test]
+async fn a_page_reads_at_most_one_value_more_than_it_shows() {
+    let node = RedisNode::start(&[SMALL_CACHE]).await;
+    let mut client = node.client();
+    client.call_in_batches("MSET", (0..200).map(|key| format!("a{key} v")));
+    (0..64).for_each(|key| drop(client.call(&format!("SET k{key} {}", large(key)))));
+    let get = async |path| measured(&node.process, async || node.process.api.get(path).await.json()).await;
+    let (page, bytes) = get("/keys?values=true&limit=1000").await;
+    let shown = page["keys"].as_array().unwrap().len() - 200;
+    assert!(page["keys"][200]["value"] == large(0) && shown < 60, "{shown}");
+    assert!(bytes < (shown + 2) * VALUE_BYTES, "{bytes} bytes for {shown} values");
+}
+
+#[tokio::test]
+async fn dbsize_reads_no_keys_not_even_in_a_transaction() {
+    let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
+    source.client().call_in_batches("MSET", (0..4_000).map(|key| format!("{key} {}", "v".repeat(1_000))));
+    source.client().call("SELECT 3; SET a 1 EX 1000; SADD s m; INCR n");
+    let node = restored(&source, &directory).await;
+    let mut client = node.client();
+    assert_eq!(client.call("DBSIZE"), 4_000);
+    let ends = client.time_ms() + 500;
+    let work = async || {
+        assert_eq!(
+            client.call("MULTI; DEL 1 2; DBSIZE; SET 3 v; SET new v; DBSIZE; EXEC"),
+            json!([2, 3_998, "+OK", "+OK", 3_999])
+        );
+        client.call(&format!("PEXPIREAT 4 {ends}"));
+        client.until_after(ends).await;
+        client.expect("DBSIZE; SELECT 3; DBSIZE; SREM s m; DBSIZE", json!([3_998, "+OK", 3, 1, 2]));
+    };
+    let ((), bytes) = measured(&node.process, work).await;
+    assert!(bytes < 400_000, "{bytes} bytes of 4,000,000 were read");
+}
+
+#[tokio::test]
+async fn a_transaction_counts_the_keys_that_it_sees() {
+    let node = RedisNode::start(&[]).await;
+    let writers = [0, 1, 2].map(|writer| {
+        let mut client = node.client();
+        std::thread::spawn(move || {
+            for round in 0..60 {
+                let write = if writer == 0 { "PING".to_owned() } else { format!("SET {writer}/{round} v") };
+                let replies = client.call(&format!("DEL {writer}/{}; MULTI; {write}; DBSIZE; KEYS *; EXEC", round / 2));
+                assert_eq!(replies[1], replies[2].as_array().unwrap().len());
+            }
+        })
+    });
+    writers.into_iter().for_each(|writer| writer.join().unwrap());
+}
+
+#[tokio::test]
+async fn a_scan_gets_past_expired_keys_in_few_requests() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    for first in (0..12_000).step_by(500) {
+        client.call(&Vec::from_iter((first..first + 500).map(|key| format!("SET e{key} v PX 1"))).join("; "));
+    }
+    let now = client.time_ms();
+    client.call("MSET a 1 e5a 1 z 1");
+    client.until_after(now + 1).await;
+    let (mut cursor, mut found, mut requests) = (Value::from("0"), Vec::new(), 0);
+    while requests == 0 || cursor != "0" {
+        let page = client.call(&format!("SCAN {}", cursor.as_str().unwrap()));
+        found.extend(page[1].as_array().unwrap().clone());
+        (cursor, requests) = (page[0].clone(), requests + 1);
+        assert!(requests <= 2, "still at {found:?}");
+    }
+    assert_eq!(found, ["a", "e5a", "z"]);
+}
