@@ -8,7 +8,7 @@ use crate::causality::WallMs;
 use crate::types::key_name::DATABASES;
 use crate::types::{KeyCount, KeyCounts, ShownSpan};
 
-/// The most moments at which counts change. Each takes about 40 bytes.
+/// The most moments at which counts change. Each takes up to 50 bytes.
 pub(super) const MAX_MOMENTS: usize = 250_000;
 /// Readers whose time is so much behind the latest can still be answered.
 const MAX_LAG_MS: u64 = 10_000;

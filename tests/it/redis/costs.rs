@@ -147,7 +147,7 @@ async fn a_page_reads_at_most_one_value_more_than_it_shows() {
 async fn dbsize_reads_no_keys_not_even_in_a_transaction() {
     let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
     source.client().call_in_batches("MSET", (0..4_000).map(|key| format!("{key} {}", "v".repeat(1_000))));
-    source.client().call("SELECT 3; SET a 1 EX 1000; SADD s m; INCR n");
+    source.client().call("SELECT 3; SET a 1 EX 1000; HSET h f v; INCR n");
     let node = restored(&source, &directory).await;
     let mut client = node.client();
     assert_eq!(client.call("DBSIZE"), 4_000);
@@ -159,7 +159,7 @@ async fn dbsize_reads_no_keys_not_even_in_a_transaction() {
         );
         client.call(&format!("PEXPIREAT 4 {ends}"));
         client.until_after(ends).await;
-        client.expect("DBSIZE; SELECT 3; DBSIZE; SREM s m; DBSIZE", json!([3_998, "+OK", 3, 1, 2]));
+        client.expect("DBSIZE; SELECT 3; DBSIZE; HDEL h f; DBSIZE", json!([3_998, "+OK", 3, 1, 2]));
     };
     let ((), bytes) = measured(&node.process, work).await;
     assert!(bytes < 400_000, "{bytes} bytes of 4,000,000 were read");
