@@ -2,19 +2,23 @@
 //!
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
 //! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction; commits
-//! continue until there are too many tables. If many records are tombstones, which listings have to skip, all tables
-//! are compacted.
+//! continue until there are too many tables. A compaction that the disk has no room for waits, and writers go on. If many
+//! records are tombstones, which listings have to skip, all tables are compacted. The [cleaner](super::cleaner) runs when
+//! nothing else is to do.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 use std::{fmt, io};
 
 use itertools::Itertools;
-use lsm_tree::compaction::Leveled;
-use lsm_tree::{AbstractTree, AnyTree, SeqNo};
+use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
+use lsm_tree::{AbstractTree, AnyTree};
 
+use super::cleaner::{self, Cleaner, CleaningStep, DiskRoom, MAX_FULL_COMPACTION_BYTES};
+use super::directory;
 use super::engine::engine_error;
 use super::read_versions::ReadVersions;
 use super::record::Section;
@@ -40,13 +44,14 @@ const MAX_L0_DEPTH_AFTER_DAMAGE: usize = 200;
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
 
-/// Larger stores get no full compaction: it needs as much free disk space again, and delays other compactions.
-const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
-
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
 
-const LEVELS: usize = 7;
+/// A leveled compaction leaves so much space to flushes and commits, or as much as it takes itself.
+const MARGIN_BYTES: u64 = 64 << 20;
+
+/// Readers let go of old tables, and other programs free space, without telling the compactor.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Compactor {
     shared: Arc<CompactorShared>,
@@ -59,6 +64,8 @@ struct CompactorShared {
     damage: DamageTracker,
     state: Mutex<CompactorState>,
     changed: Condvar,
+    /// Held to add a table to level 0. A rewritten table must not get above a newer one.
+    level_0: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -68,7 +75,13 @@ struct CompactorState {
     may_compact: bool,
     /// Whether a damaged table has ended compaction.
     is_stuck: bool,
-    full_compactions: u64,
+    /// Whether a leveled compaction waits for disk space.
+    awaits_space: bool,
+    is_low_on_space: bool,
+    /// Whether the cleaner waits for the records in the write buffer.
+    wants_flush: bool,
+    /// Names the list of tables after the last compaction or flush.
+    tables_version: u64,
     /// Tombstones that the last full compaction could not drop, because a snapshot was older.
     kept_tombstones: u64,
     failure: Option<String>,
@@ -76,6 +89,12 @@ struct CompactorState {
     sealed: VecDeque<SealedBuffer>,
     /// The position of the last checkpoint that was flushed.
     flushed_position: u64,
+}
+
+impl CompactorState {
+    fn goes_on(&self) -> bool {
+        !self.stopping && self.failure.is_none()
+    }
 }
 
 #[derive(Clone)]
@@ -87,8 +106,10 @@ pub(super) struct SealedBuffer {
 
 impl Compactor {
     pub(super) fn start(tree: AnyTree, versions: ReadVersions, damage: DamageTracker) -> io::Result<Self> {
-        let state = Mutex::new(CompactorState { may_compact: true, ..CompactorState::default() });
-        let shared = Arc::new(CompactorShared { tree, versions, damage, state, changed: Condvar::new() });
+        let tables_version = tree.current_version().id();
+        let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
+        let (changed, level_0) = Default::default();
+        let shared = Arc::new(CompactorShared { tree, versions, damage, state, changed, level_0 });
         let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };
         for (name, work) in
             [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::compact)]
@@ -117,13 +138,26 @@ impl Compactor {
         (state.flushed_position, sealed.unwrap_or(state.flushed_position))
     }
 
-    /// Whether a full compaction would be due after the flush of a buffer.
-    pub(super) fn needs_full_compaction(&self, buffer: &WriteBuffer) -> bool {
-        self.shared.needs_full_compaction(buffer)
+    /// Whether the flush of the newest buffer would let a compaction drop many tombstones, or much garbage.
+    pub(super) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
+        let frees_space = self.shared.lock().wants_flush;
+        (frees_space && buffer.record_count() > 0)
+            || (buffer.tombstone_count() > 0 && self.shared.has_many_tombstones(buffer))
     }
 
-    pub(super) fn full_compactions(&self) -> u64 {
-        self.shared.lock().full_compactions
+    /// Returns a number that changes soon after the tables do.
+    pub(super) fn tables_version(&self) -> u64 {
+        self.shared.lock().tables_version
+    }
+
+    pub(super) fn set_low_on_space(&self, is_low: bool) {
+        self.shared.lock().is_low_on_space = is_low;
+    }
+
+    /// Returns the free bytes of the disk if it is low on space.
+    pub(super) fn free_bytes_if_low(&self) -> Option<u64> {
+        let is_low = self.shared.lock().is_low_on_space;
+        is_low.then(|| self.shared.free_bytes())
     }
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be.
@@ -134,14 +168,17 @@ impl Compactor {
     /// Waits until there is room for a write. Fails if there never will be.
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
-            let has_room = state.is_stuck || tree.l0_run_count() < MAX_L0_DEPTH;
+            let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
             has_room && state.sealed.len() < MAX_SEALED_BUFFERS
         })
     }
 
     #[cfg(test)]
     pub(super) fn wait_for_full_compaction(&self) -> Result<(), StorageError> {
-        self.wait_until(|tree, _| tree.tombstone_count() == 0)
+        self.wait_until(|tree, state| {
+            let is_done = state.sealed.is_empty() && state.tables_version == tree.current_version().id();
+            is_done && tree.tombstone_count() == 0
+        })
     }
 
     fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
@@ -173,7 +210,7 @@ impl Drop for Compactor {
 
 impl CompactorShared {
     fn flush(&self) {
-        while self.wait(|state| !state.sealed.is_empty()) {
+        while self.wait_for_buffer() {
             let SealedBuffer { buffer, position } = self.lock().sealed[0].clone();
             if self.attempt("write a table", move || self.write_tables(&buffer)) {
                 self.versions.remove_oldest_buffer();
@@ -198,44 +235,81 @@ impl CompactorShared {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
             tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
         }
+        let _level_0 = self.level_0.lock().unwrap_or_else(PoisonError::into_inner);
         self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
     }
 
     fn compact(&self) {
-        while self.wait(|state| state.may_compact && !state.is_stuck) {
-            self.lock().may_compact = false;
-            let before = self.shape();
-            let strategy =
-                Arc::new(Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES));
-            let compacted = self.compact_with(|oldest_needed| self.tree.compact(strategy, oldest_needed));
+        let mut cleaner = Cleaner::default();
+        while self.wait_for_tables() {
+            self.attempt("compact tables", || {
+                let compacted = self.step(&mut cleaner).map_err(|error| engine_error("a table of the keys", error));
+                match self.damage.track_damage(compacted) {
+                    Err(StorageError::Damaged { problem, .. }) => {
+                        self.stop_compaction(&problem);
+                        Ok(())
+                    }
+                    other => other,
+                }
+            });
             // The engine does not say whether it compacted anything.
-            if compacted && self.shape() != before {
-                self.lock().may_compact = true;
-            } else if compacted && self.needs_full_compaction(&WriteBuffer::default()) {
-                self.compact_with(|oldest_needed| self.tree.major_compact(TABLE_BYTES, oldest_needed));
-                let mut state = self.lock();
-                state.full_compactions += 1;
-                state.kept_tombstones = self.tree.tombstone_count();
-            }
+            let (version, mut state) = (self.tree.current_version().id(), self.lock());
+            state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version;
             self.changed.notify_all();
         }
     }
 
-    /// Runs a compaction. Returns whether it went well; a damaged table only ends later compactions.
-    fn compact_with(&self, compact: impl FnOnce(SeqNo) -> lsm_tree::Result<()>) -> bool {
-        self.attempt("compact tables", || {
-            let compacted = compact(self.versions.oldest_needed());
-            match self.damage.track_damage(compacted.map_err(|error| engine_error("a table of the keys", error))) {
-                Err(StorageError::Damaged { problem, .. }) => {
-                    self.stop_compaction(&problem);
-                    Ok(())
-                }
-                other => other,
-            }
-        })
+    /// Runs the most urgent compaction, if there is one.
+    fn step(&self, cleaner: &mut Cleaner) -> lsm_tree::Result<()> {
+        let Self { tree, versions, .. } = self;
+        // By itself, the engine deletes replaced tables only at its next flush or compaction.
+        tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
+        let leveled = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
+        let (needed, free) = (self.space_for(&leveled), self.free_bytes());
+        let is_awaited = needed.is_some_and(|bytes| bytes + bytes.min(MARGIN_BYTES) > free);
+        let mut state = self.lock();
+        if is_awaited && !state.awaits_space {
+            tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
+        }
+        state.awaits_space = is_awaited;
+        let room = DiskRoom { free, is_low: state.is_low_on_space, is_awaited };
+        drop(state);
+        if needed.is_some() && !is_awaited {
+            return tree.compact(Arc::new(leveled), versions.oldest_needed());
+        }
+        let step = cleaner.plan(tree, &versions.buffers(), room)?;
+        self.lock().wants_flush = step == Some(CleaningStep::Flush);
+        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(cleaner.usage.live());
+        if slows_listings || step == Some(CleaningStep::CompactAll) {
+            tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
+            self.lock().kept_tombstones = tree.tombstone_count();
+        } else if let Some(CleaningStep::Rewrite(range)) = step {
+            let _level_0 = self.level_0.lock().unwrap_or_else(PoisonError::into_inner);
+            cleaner::rewrite(tree, &range, versions.oldest_needed())?;
+        }
+        Ok(())
     }
 
-    fn needs_full_compaction(&self, buffer: &WriteBuffer) -> bool {
+    /// Returns the most bytes that the next leveled compaction writes, if one is due.
+    fn space_for(&self, leveled: &Leveled) -> Option<u64> {
+        let version = self.tree.current_version();
+        match leveled.choose(&version, self.tree.tree_config(), &Default::default()) {
+            Choice::DoNothing => None,
+            Choice::Move(_) | Choice::Drop(_) => Some(0),
+            Choice::Merge(input) => {
+                let merged = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
+                Some(merged.map(|table| table.metadata.file_size).sum())
+            }
+        }
+    }
+
+    /// If the disk does not answer, a write will show what is wrong.
+    fn free_bytes(&self) -> u64 {
+        directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free)
+    }
+
+    /// Whether a full compaction would be due after the flush of a buffer.
+    fn has_many_tombstones(&self, buffer: &WriteBuffer) -> bool {
         let tombstones = buffer.tombstone_count() + self.tree.tombstone_count();
         let tombstones = tombstones.saturating_sub(self.lock().kept_tombstones);
         tombstones >= MIN_TOMBSTONES
@@ -249,18 +323,19 @@ impl CompactorShared {
         self.lock().is_stuck = true;
     }
 
-    /// Waits for work. Returns `false` if there will be none.
-    fn wait(&self, has_work: impl Fn(&CompactorState) -> bool) -> bool {
-        let mut state = self.lock();
-        loop {
-            if state.stopping || state.failure.is_some() {
-                return false;
-            }
-            if has_work(&state) {
-                return true;
-            }
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
+    /// Waits for a sealed buffer. Returns `false` if the thread must end.
+    fn wait_for_buffer(&self) -> bool {
+        let waited = self.changed.wait_while(self.lock(), |state| state.goes_on() && state.sealed.is_empty());
+        waited.unwrap_or_else(PoisonError::into_inner).goes_on()
+    }
+
+    /// Waits until the tables have changed, or it is time for a check. Returns `false` if the thread must end.
+    fn wait_for_tables(&self) -> bool {
+        let is_idle = |state: &mut CompactorState| state.goes_on() && !state.may_compact;
+        let waited = self.changed.wait_timeout_while(self.lock(), CHECK_INTERVAL, is_idle);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.may_compact = false;
+        state.goes_on() && !state.is_stuck
     }
 
     /// Does something that may fail or, on a disk that returns nonsense, panic. Returns whether it went well.
@@ -274,12 +349,6 @@ impl CompactorShared {
         self.lock().failure = Some(format!("it failed to {what}: {problem}"));
         self.changed.notify_all();
         false
-    }
-
-    /// Changes whenever the tables are rearranged.
-    fn shape(&self) -> ([Option<usize>; LEVELS], usize, u64) {
-        let levels = std::array::from_fn(|level| self.tree.level_table_count(level));
-        (levels, self.tree.l0_run_count(), self.tree.disk_space())
     }
 
     fn lock(&self) -> MutexGuard<'_, CompactorState> {

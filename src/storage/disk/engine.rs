@@ -27,7 +27,7 @@ use super::indexes::IndexChanges;
 use super::read_versions::{ReadVersion, ReadVersions};
 use super::record::{self, RecordKey, RecordRange};
 use super::tables;
-use super::value_files::{NewPointers, ValueFiles};
+use super::value_files::{FileUsage, NewPointers, ValueFiles};
 use super::write_buffer::{BufferedValue, WriteBuffer};
 use crate::causality::Ancestry;
 use crate::format;
@@ -181,10 +181,21 @@ impl Engine {
         }
     }
 
-    /// Whether the write buffer should be flushed, so that a full compaction drops its tombstones.
-    pub(super) fn has_many_tombstones(&self) -> bool {
-        let buffer = self.buffer();
-        buffer.tombstone_count() > 0 && self.compactor.needs_full_compaction(&buffer)
+    /// Whether the write buffer should be flushed, so that a compaction drops its tombstones and what it replaces.
+    pub(super) fn wants_flush(&self) -> bool {
+        self.compactor.wants_flush(&self.buffer())
+    }
+
+    /// Returns the value files that are worth freeing, with a log that starts after `log_start`.
+    pub(super) fn sparse_files(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
+        // The values are copied before their file goes, and the next file is begun meanwhile.
+        self.files.sparse(log_start, self.compactor.free_bytes_if_low().map_or(0, |free| free / 4))
+    }
+
+    /// Returns the bytes of the tables, of the write buffers and of the values in value files.
+    pub(super) fn bytes(&self) -> u64 {
+        let buffered: u64 = self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum();
+        self.tree.disk_space() + buffered + self.files.used_bytes()
     }
 
     /// Writes a record to a table as it is.

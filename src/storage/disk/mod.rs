@@ -14,6 +14,7 @@
 //! No other process may open the directory or change its files.
 
 mod census;
+mod cleaner;
 mod commits;
 mod compactor;
 mod directory;
@@ -32,8 +33,11 @@ mod record;
 mod recovery;
 mod replayed;
 mod snapshot;
+mod space;
 mod state_transfer;
 mod strays;
+mod survey;
+mod table_runs;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -207,12 +211,6 @@ impl DiskStorage {
         self.shared.log.sections()
     }
 
-    /// Whether tombstones or replaced values take so much room that a [trim](Storage::trim) is due even if no section can be dropped.
-    pub fn has_garbage(&self) -> bool {
-        let published = self.shared.published.load();
-        published.has_many_tombstones() || published.has_sparse_files(self.log_start())
-    }
-
     /// Sets whether this node reaches none of its peers. No peer could then repair a new value, so the store keeps a second copy
     /// of each, besides the one in the log.
     pub fn set_cut_off(&self, is_cut_off: bool) {
@@ -349,10 +347,10 @@ impl Storage for DiskStorage {
         let mut commits = self.lock_commits()?;
         commits.reclaim(&self.shared.log, &self.generations.remover)?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
-        if keys.engine().has_many_tombstones() {
+        if keys.engine().wants_flush() {
             keys.engine().seal(checkpoint);
         }
-        // The present snapshot still reads the tables from before the last full compaction.
+        // The present snapshot still reads the tables from before the last compaction.
         self.publish(&commits);
         let through = self.shared.holds.lowest(|| through);
         let ends =

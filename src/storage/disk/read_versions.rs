@@ -42,6 +42,11 @@ impl ReadVersions {
         self.buffers.load()[0].clone()
     }
 
+    /// Returns the buffers that are not flushed, the newest first.
+    pub(super) fn buffers(&self) -> Arc<Vec<Arc<WriteBuffer>>> {
+        self.buffers.load_full()
+    }
+
     /// Call after the tree has the buffer's table.
     pub(super) fn remove_oldest_buffer(&self) {
         self.buffers.rcu(|buffers| buffers[..buffers.len() - 1].to_vec());
@@ -57,7 +62,12 @@ impl ReadVersions {
 
     /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.
     pub(super) fn oldest_needed(&self) -> SeqNo {
-        self.holds.lowest(|| self.next.get()).saturating_sub(1)
+        self.oldest_read().saturating_sub(1)
+    }
+
+    /// Returns the sequence number of the oldest read version. No future one is older.
+    pub(super) fn oldest_read(&self) -> SeqNo {
+        self.holds.lowest(|| self.next.get())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Frees the [value files](super::value_files) of which less than half is used: copies their remaining values into the
+//! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
 //! records of their keys, and then deletes them. This runs between commits, in small steps.
 
 use super::engine::Engine;
@@ -23,7 +23,7 @@ impl Reclaimer {
     /// Deletes the files that nothing needs any more, and chooses the next ones to empty.
     pub(super) fn plan(&mut self, engine: &Engine, log_start: u64, checkpoint: &Checkpoint, remover: &FileRemover) {
         let (unused, mut sparse): (Vec<_>, Vec<_>) =
-            engine.files.sparse(log_start).into_iter().partition(|(_, usage)| usage.used == 0);
+            engine.sparse_files(log_start).into_iter().partition(|(_, usage)| usage.used == 0);
         sparse.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.used));
         self.queue = sparse.into_iter().map(|(file, _)| file).collect();
 

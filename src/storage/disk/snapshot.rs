@@ -6,6 +6,7 @@ use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
 use super::elements::{SMALL_RECORDS, SmallCollection};
+use super::engine::Engine;
 use super::generation::KeyStore;
 use super::indexes::removal_key;
 use super::out_of_line;
@@ -24,8 +25,8 @@ pub(super) struct DiskSnapshot {
     version: ReadVersion,
     position: u64,
     vector: VersionVector,
-    /// The number of full compactions before the snapshot.
-    full_compactions: u64,
+    /// Names the tables that the snapshot reads, or older ones.
+    tables_version: u64,
     keys: Arc<KeyStore>,
 }
 
@@ -33,8 +34,8 @@ impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
-        let (full_compactions, version) = (keys.engine().compactor.full_compactions(), keys.engine().now());
-        Self { version, position: *position, vector: vector.clone(), full_compactions, keys }
+        let (tables_version, version) = (keys.engine().compactor.tables_version(), keys.engine().now());
+        Self { version, position: *position, vector: vector.clone(), tables_version, keys }
     }
 
     /// All records after `after`: each key, then its elements.
@@ -104,15 +105,13 @@ impl DiskSnapshot {
         self.keys.engine().is_damaged()
     }
 
-    /// Whether readers skip tombstones that a newer snapshot does not have, or soon will not have.
-    pub(super) fn has_many_tombstones(&self) -> bool {
-        let engine = self.keys.engine();
-        self.full_compactions != engine.compactor.full_compactions() || engine.has_many_tombstones()
+    /// Whether a newer snapshot would read other tables. The old ones stay on disk for this one.
+    pub(super) fn reads_old_tables(&self) -> bool {
+        self.tables_version != self.engine().compactor.tables_version()
     }
 
-    /// Whether there are value files to free, with a log that starts after `log_start`.
-    pub(super) fn has_sparse_files(&self, log_start: u64) -> bool {
-        !self.keys.engine().files.sparse(log_start).is_empty()
+    pub(super) fn engine(&self) -> &Engine {
+        self.keys.engine()
     }
 
     /// The position of the last op that it includes.

@@ -145,15 +145,21 @@ impl ValueFiles {
         Err(StorageError::damaged(format!("key '{key}'"), format!("its value in {} {problem}", path.display())))
     }
 
-    /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used.
-    pub(super) fn sparse(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
+    /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a
+    /// file that uses at most `spare_bytes`, an unused sixteenth is enough.
+    pub(super) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
         let mut state = self.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {
             usage.length = usage.length.or_else(|| Some(fs::metadata(self.path(*file)).ok()?.len()));
-            let is_sparse = !usage.is_searched && Some(2 * usage.used) < usage.length;
+            let min_unused = if usage.used <= spare_bytes { usage.used / 15 } else { usage.used };
+            let is_sparse = !usage.is_searched && Some(usage.used + min_unused) < usage.length;
             (usage.used == 0 || is_sparse).then_some((*file, *usage))
         });
         sparse.collect()
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.lock().files.values().map(|usage| usage.used).sum()
     }
 
     pub(super) fn is_used(&self, file: u64) -> bool {

@@ -115,15 +115,23 @@ impl WriteBuffer {
         *tombstones += u64::from(is_tombstone);
     }
 
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        self.read(key, SeqNo::MAX, |_| ()).is_some()
+    }
+
     /// Returns the key's last record before the write `seqno`, if this buffer has one.
     pub(super) fn get(&self, key: &[u8], seqno: SeqNo) -> Option<BufferedValue> {
+        self.read(key, seqno, |value| value.map(UserValue::from))
+    }
+
+    fn read<T>(&self, key: &[u8], seqno: SeqNo, read: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
         let hash = self.hasher.hash_one(key) as u32;
         let BufferContent { bytes, records, newest, .. } = &*self.content();
         let at = |index: u32| &records[index as usize];
         let slot = newest.find(widen(hash), |slot| slot.hash == hash && at(slot.record).key(bytes) == key)?;
         let mut history = iter::successors(Some(at(slot.record)), |record| record.previous.map(at));
         let record = history.find(|record| record.seqno < seqno)?;
-        Some((!record.is_tombstone).then(|| record.value(bytes).into()))
+        Some(read((!record.is_tombstone).then(|| record.value(bytes))))
     }
 
     /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,

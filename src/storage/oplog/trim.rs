@@ -16,6 +16,11 @@ impl OpLog {
         self.read_committed().sections().into_iter().map(|(section, _)| section).collect()
     }
 
+    /// Returns the bytes of the commits in the segment that is appended to.
+    pub(in crate::storage) fn open_bytes(&self) -> u64 {
+        self.read_committed().segments.values().next_back().map_or(0, |part| part.end - part.segment.start)
+    }
+
     /// Drops the sections that end at or before `through`. After an error, some of them may be gone. Call only between
     /// commits.
     pub(in crate::storage) fn trim(&self, through: u64) -> Result<(), StorageError> {

@@ -1,0 +1,142 @@
+//! The survey: estimates how many bytes of each table are garbage. It takes the records at random offsets of the table as
+//! samples, and looks whether they were replaced or deleted. So a record counts with its size, and the estimate needs
+//! nothing from writers or from the time before a start.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::iter::Sum;
+use std::sync::Arc;
+
+use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::{Block, IndexBlock};
+use lsm_tree::{SeqNo, Table, TableId, UserKey};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::table_runs::{TableRuns, first_record};
+use super::write_buffer::WriteBuffer;
+
+/// Each stretch of so many bytes has one sample. A smaller table counts as live.
+const BYTES_PER_SAMPLE: u64 = 512 << 10;
+
+/// The bytes of some tables.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TableUsage {
+    pub(super) all: u64,
+    /// Records of which a table has a newer version, or a tombstone.
+    pub(super) replaced: u64,
+    /// The other tombstones.
+    pub(super) tombstones: u64,
+}
+
+impl TableUsage {
+    pub(super) fn garbage(self) -> u64 {
+        self.replaced + self.tombstones
+    }
+
+    pub(super) fn live(self) -> u64 {
+        self.all - self.garbage()
+    }
+}
+
+impl Sum for TableUsage {
+    fn sum<I: Iterator<Item = Self>>(tables: I) -> Self {
+        tables.fold(Self::default(), |sum, table| Self {
+            all: sum.all + table.all,
+            replaced: sum.replaced + table.replaced,
+            tombstones: sum.tombstones + table.tombstones,
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct GarbageSurvey(HashMap<TableId, SurveyedTable>);
+
+struct SurveyedTable {
+    usage: TableUsage,
+    /// The samples that are still live.
+    live: Vec<RecordSample>,
+}
+
+struct RecordSample {
+    key: UserKey,
+    seqno: SeqNo,
+    /// How much of the table it stands for.
+    bytes: u64,
+}
+
+impl GarbageSurvey {
+    /// Catches up with the tree. Reads only from the tables that are new, and from those above them.
+    pub(super) fn update(&mut self, runs: &TableRuns) -> lsm_tree::Result<()> {
+        let mut known = std::mem::take(&mut self.0);
+        let new: HashSet<TableId> = runs.all().map(Table::id).filter(|id| !known.contains_key(id)).collect();
+        for table in runs.all() {
+            let (id, usage) = (table.id(), TableUsage { all: table.metadata.file_size, ..TableUsage::default() });
+            let mut surveyed = match known.remove(&id) {
+                Some(surveyed) => surveyed,
+                None => SurveyedTable { usage, live: samples(table)? },
+            };
+            if !new.is_empty() {
+                surveyed.check(table, runs, |other| new.contains(&id) || new.contains(&other.id()))?;
+            }
+            self.0.insert(id, surveyed);
+        }
+        Ok(())
+    }
+
+    /// Returns the usage of tables that the last update saw.
+    pub(super) fn usage<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> TableUsage {
+        tables.map(|table| self.0[&table.id()].usage).sum()
+    }
+
+    /// Returns the bytes of live records that a flush of these buffers would turn into garbage.
+    pub(super) fn replaced_by(&self, buffers: &[Arc<WriteBuffer>]) -> u64 {
+        let is_replaced = |key: &[u8]| buffers.iter().any(|buffer| buffer.has_key(key));
+        let samples = self.0.values().flat_map(|table| &table.live);
+        samples.filter(|sample| is_replaced(&sample.key)).map(|sample| sample.bytes).sum()
+    }
+}
+
+impl SurveyedTable {
+    /// Looks for the live samples of `table` in the tables that may tell something new.
+    fn check(&mut self, table: &Table, runs: &TableRuns, is_news: impl Fn(&Table) -> bool) -> lsm_tree::Result<()> {
+        for sample in std::mem::take(&mut self.live) {
+            let above = runs.covering(&sample.key).take_while(|other| other.id() != table.id());
+            let is_replaced = first_record(above.filter(|other| is_news(other)), &sample.key)?.is_some();
+            let own = (!is_replaced && is_news(table)).then_some(table);
+            let own = first_record(own.into_iter(), &sample.key)?.map(|record| record.key);
+            // A compaction keeps several versions of a key while an old snapshot is read.
+            if is_replaced || own.as_ref().is_some_and(|newest| newest.seqno != sample.seqno) {
+                self.usage.replaced += sample.bytes;
+            } else if own.is_some_and(|newest| newest.is_tombstone()) {
+                self.usage.tombstones += sample.bytes;
+            } else {
+                self.live.push(sample);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes samples from the index, which names the last record of each block. A large record always ends its block.
+fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
+    let stretches = table.metadata.file_size / BYTES_PER_SAMPLE;
+    if stretches == 0 {
+        return Ok(Vec::new());
+    }
+    let file = File::open(&*table.path)?;
+    let index = IndexBlock::new(Block::from_file(&file, table.regions.tli, table.metadata.index_block_compression)?);
+    // The index and the filter shrink with the records, so a sample stands for its part of them, too.
+    let bytes_each = table.metadata.file_size / stretches;
+    let stretch = (index.iter().map(|block| u64::from(block.size)).sum::<u64>() / stretches).max(1);
+    // Even distances could fall in step with a pattern of deletes.
+    let offset = |number: u64| number * stretch + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % stretch;
+    let (mut offsets, mut end) = ((0..stretches).map(offset).peekable(), 0);
+    let samples = index.iter().filter_map(|block| {
+        end += u64::from(block.size);
+        let hits = std::iter::from_fn(|| offsets.next_if(|offset| *offset < end)).count() as u64;
+        // The copy lets go of the index.
+        let key = (hits > 0).then(|| UserKey::new(block.materialize(index.as_slice()).end_key()))?;
+        Some(RecordSample { key, seqno: block.seqno, bytes: hits * bytes_each })
+    });
+    Ok(samples.collect())
+}
