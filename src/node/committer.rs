@@ -16,6 +16,8 @@ pub(super) enum Work {
     Commit { batch: CommitBatch, checkpoint: Checkpoint },
     /// Drop the log up to a position.
     Trim { through: u64 },
+    /// End the section of the log that ops are appended to.
+    CloseLogSection,
     /// Drop the log up to the end of its damaged part.
     DropDamagedLog,
     /// Replace this node's state with the merge of it and a peer's.
@@ -41,6 +43,7 @@ impl Committer {
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
+            Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.close_log_section())),
             Work::PeerVersions(peers) => WorkOutcome::PeerVersions(attempt(|| self.storage.store_peer_versions(peers))),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.drop_damaged_log())),
             Work::Install { builder } => WorkOutcome::Install(attempt(|| self.storage.install(builder).map(Box::new))),

@@ -1,12 +1,18 @@
-//! The disk reserve: free space that writes must leave. A write that would use it is refused before anything is staged,
-//! because a commit that finds no space makes the node read-only.
+//! The disk reserve: free space that clients' writes must leave. A write that would use it is refused before anything is
+//! staged, because a commit that finds no space makes the node read-only. What helps to free space may use a part of the
+//! reserve: see [`Spender`].
 //!
 //! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each
-//! other. Bytes that were admitted since then, or had not reached the disk at that time, are subtracted from its
-//! answer.
+//! other. Bytes that were admitted since then are subtracted from its answer.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
+
+use crate::replica::DiskShortage;
+use crate::types::{Change, Key};
+
+/// The most that deletes leave to flushes and compactions.
+const MAX_LAST_PART_BYTES: u64 = 256 << 20;
 
 /// How long the disk's answer is used, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 200;
@@ -17,20 +23,51 @@ const CHECK_INTERVAL_MS: u64 = 200;
 pub struct DiskReserveReached {
     /// Free bytes, less those on their way to the disk.
     pub free: u64,
-    /// The disk reserve, in bytes.
+    /// The part of the disk reserve that this write must leave, in bytes.
     pub min_free: u64,
+}
+
+/// What takes space. Each may use a quarter of the reserve more than the one before, so none locks out the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Spender {
+    ClientWrite,
+    /// A peer's deletes can't pass its earlier writes, and a node removes expired values only if it has these.
+    PeerWrite,
+    /// The state of a peer lacks what was deleted there, so it may fit where the ops don't.
+    PeerState,
+    /// A delete from a client or a peer, or the removal of expired values.
+    Delete,
+}
+
+impl Spender {
+    pub(super) fn of_changes(changes: &[(Key, Change)]) -> Self {
+        if changes.iter().all(|(_, change)| change.only_removes()) { Self::Delete } else { Self::ClientWrite }
+    }
+
+    fn must_leave(self, reserve: u64) -> u64 {
+        match self {
+            Self::ClientWrite => reserve,
+            Self::PeerWrite => reserve - reserve / 4,
+            Self::PeerState => reserve / 2,
+            Self::Delete => (reserve / 4).min(MAX_LAST_PART_BYTES),
+        }
+    }
 }
 
 /// The free space of a disk, and how much of it must stay free.
 pub(super) struct DiskReserve {
     min_free: u64,
-    /// Returns the free bytes of the disk.
+    /// Returns the free bytes of the disk, less those of the writes that wait for it.
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
     started: Instant,
     /// When to ask the disk again, in milliseconds since `started`.
     next_check: AtomicU64,
     /// Free bytes, less those admitted since the disk was asked.
     free: AtomicU64,
+    /// The free bytes that the largest refused write of a client needed; 0 once they were there.
+    needed: AtomicU64,
+    /// Whether a peer's write or state was refused, and none was taken since.
+    refuses_peers: AtomicBool,
 }
 
 impl DiskReserve {
@@ -42,9 +79,11 @@ impl DiskReserve {
             started: Instant::now(),
             next_check: AtomicU64::new(0),
             free: AtomicU64::new(0),
+            needed: AtomicU64::new(0),
+            refuses_peers: AtomicBool::new(false),
         };
         if min_free > 0 {
-            reserve.check(0, 0);
+            reserve.check(0);
         }
         reserve
     }
@@ -53,28 +92,53 @@ impl DiskReserve {
         self.min_free
     }
 
-    /// Takes space for `bytes`, while `waiting` bytes that were admitted earlier have not reached the disk.
-    pub(super) fn take(&self, bytes: usize, waiting: usize) -> Result<(), DiskReserveReached> {
+    pub(super) fn take(&self, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
         if self.min_free == 0 {
             return Ok(());
         }
-        self.take_at(self.started.elapsed().as_millis() as u64, bytes, waiting)
+        self.take_at(self.started.elapsed().as_millis() as u64, bytes, spender)
     }
 
-    fn take_at(&self, now: u64, bytes: usize, waiting: usize) -> Result<(), DiskReserveReached> {
-        self.check(now, waiting);
-        let left = |free: u64| free.checked_sub(bytes as u64).filter(|left| *left >= self.min_free);
+    fn take_at(&self, now: u64, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
+        self.check(now);
+        let (bytes, min_free) = (bytes as u64, spender.must_leave(self.min_free));
+        let left = |free: u64| free.checked_sub(bytes).filter(|left| *left >= min_free);
         let taken = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
-        taken.map(drop).map_err(|free| DiskReserveReached { free, min_free: self.min_free })
+        match (spender, taken.is_err()) {
+            (Spender::ClientWrite, true) => _ = self.needed.fetch_max(min_free + bytes, Ordering::Relaxed),
+            (Spender::PeerWrite, is_refused) | (Spender::PeerState, is_refused @ true) => {
+                self.refuses_peers.store(is_refused, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+        taken.map(drop).map_err(|free| DiskReserveReached { free, min_free })
+    }
+
+    pub(super) fn note_installed_state(&self) {
+        self.refuses_peers.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns what the disk has no room for. A little more than the reserve may be free, and still too little for the
+    /// writes that come.
+    pub(super) fn shortage(&self) -> DiskShortage {
+        let has_room = self.take(0, Spender::ClientWrite).is_ok();
+        if self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed) && !has_room {
+            return DiskShortage::PeerOps;
+        }
+        let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
+        match self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met) {
+            Ok(_) => DiskShortage::Nothing,
+            Err(_) => DiskShortage::ClientWrites,
+        }
     }
 
     /// Asks the disk if its last answer is too old.
-    fn check(&self, now: u64, waiting: usize) {
+    fn check(&self, now: u64) {
         let due = self.next_check.load(Ordering::Relaxed);
         let next = now + CHECK_INTERVAL_MS;
         let is_mine = || self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
         if due <= now && is_mine() {
-            self.free.store((self.ask)().saturating_sub(waiting as u64), Ordering::Relaxed);
+            self.free.store((self.ask)(), Ordering::Relaxed);
         }
     }
 }
@@ -83,6 +147,7 @@ impl DiskReserve {
 mod tests {
     use std::sync::Arc;
 
+    use super::Spender::{ClientWrite, Delete, PeerState, PeerWrite};
     use super::*;
 
     /// A reserve of 100 bytes, the disk's answer, and how often the disk was asked.
@@ -99,43 +164,68 @@ mod tests {
     #[test]
     fn reserve_holds_between_disk_checks() {
         let (reserve, ..) = reserve(130);
-        assert_eq!(
-            reserve.take_at(1, 31, 0),
-            Err(DiskReserveReached { free: 130, min_free: 100 }),
-            "too large for what is left"
-        );
-        assert_eq!(reserve.take_at(1, 20, 0), Ok(()));
-        assert_eq!(reserve.take_at(2, 11, 20), Err(DiskReserveReached { free: 110, min_free: 100 }));
-        assert_eq!(reserve.take_at(2, 10, 20), Ok(()));
-        assert_eq!(reserve.take_at(2, 0, 30), Ok(()), "just as much is left as has to be");
-        assert_eq!(reserve.take_at(2, 1, 30), Err(DiskReserveReached { free: 100, min_free: 100 }));
+        let take = |bytes| reserve.take_at(1, bytes, ClientWrite);
+        assert_eq!(take(31), Err(DiskReserveReached { free: 130, min_free: 100 }), "too large for what is left");
+        assert_eq!(take(20), Ok(()));
+        assert_eq!(take(11), Err(DiskReserveReached { free: 110, min_free: 100 }));
+        assert_eq!(take(10), Ok(()));
+        assert_eq!(take(0), Ok(()), "just as much is left as has to be");
+        assert_eq!(take(1), Err(DiskReserveReached { free: 100, min_free: 100 }));
     }
 
     #[test]
-    fn pending_bytes_count_as_written() {
-        let (reserve, ..) = reserve(130);
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 10, 25), Err(DiskReserveReached { free: 105, min_free: 100 }));
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 5, 25), Ok(()));
+    fn each_spender_leaves_room_for_the_next() {
+        let (reserve, ..) = reserve(125);
+        for (spender, min_free) in [(ClientWrite, 100), (PeerWrite, 75), (PeerState, 50), (Delete, 25)] {
+            assert_eq!(reserve.take_at(1, 25, spender), Ok(()));
+            assert_eq!(reserve.take_at(1, 1, spender), Err(DiskReserveReached { free: min_free, min_free }));
+        }
+    }
+
+    #[test]
+    fn shortage_lasts_until_the_refused_write_fits() {
+        let (reserve, free, _) = reserve(110);
+        // These checks are far in the future, so `shortage` does not ask the disk.
+        let mut checks = (1..).map(|check| check * 1_000_000_000);
+        let mut shortage_at = |bytes| {
+            free.store(bytes, Ordering::Relaxed);
+            reserve.check(checks.next().unwrap());
+            reserve.shortage()
+        };
+        assert_eq!(shortage_at(110), DiskShortage::Nothing);
+        assert!(reserve.take_at(0, 20, ClientWrite).is_err());
+        assert_eq!(shortage_at(119), DiskShortage::ClientWrites);
+        assert_eq!(shortage_at(120), DiskShortage::Nothing);
+        assert_eq!(shortage_at(110), DiskShortage::Nothing);
+        assert_eq!(shortage_at(70), DiskShortage::ClientWrites, "no peer has sent anything");
+        assert!(reserve.take_at(0, 10, PeerWrite).is_err());
+        assert_eq!(shortage_at(85), DiskShortage::PeerOps);
+        assert!(reserve.take_at(0, 10, PeerWrite).is_ok());
+        assert_eq!(shortage_at(70), DiskShortage::ClientWrites);
+        assert!(reserve.take_at(0, 30, PeerState).is_err());
+        assert_eq!(shortage_at(99), DiskShortage::PeerOps);
+        assert_eq!(shortage_at(100), DiskShortage::Nothing);
+        assert_eq!(shortage_at(99), DiskShortage::ClientWrites);
     }
 
     #[test]
     fn reserve_recovers_at_the_next_periodic_check() {
         let (reserve, free, asked) = reserve(99);
-        assert!(reserve.take_at(0, 0, 0).is_err());
+        assert!(reserve.take_at(0, 0, ClientWrite).is_err());
         free.store(1_000, Ordering::Relaxed);
-        assert!(reserve.take_at(CHECK_INTERVAL_MS - 1, 1, 0).is_err());
+        assert!(reserve.take_at(CHECK_INTERVAL_MS - 1, 1, ClientWrite).is_err());
         assert_eq!(asked.load(Ordering::Relaxed), 1);
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, 0), Ok(()));
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, 0), Ok(()));
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, ClientWrite), Ok(()));
+        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, ClientWrite), Ok(()));
         assert_eq!(asked.load(Ordering::Relaxed), 2);
         free.store(0, Ordering::Relaxed);
-        assert!(reserve.take_at(2 * CHECK_INTERVAL_MS, 0, 0).is_err());
+        assert!(reserve.take_at(2 * CHECK_INTERVAL_MS, 0, ClientWrite).is_err());
     }
 
     #[test]
     fn zero_reserve_never_checks_the_disk() {
         let reserve = DiskReserve::new(0, || panic!("it is never asked"));
-        assert_eq!(reserve.take(usize::MAX, 0), Ok(()));
-        assert_eq!(reserve.take(usize::MAX, usize::MAX), Ok(()));
+        assert_eq!(reserve.take(usize::MAX, ClientWrite), Ok(()));
+        assert_eq!(reserve.shortage(), DiskShortage::Nothing);
     }
 }

@@ -1,5 +1,6 @@
 //! Cluster time for readers, and the task that removes expired values. The task only finds the records; the replica checks
-//! each again. A removal is a write like any other, so it pauses while the node is drained, overloaded or out of space.
+//! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
+//! delete, it may use the disk reserve.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

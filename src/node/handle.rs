@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::admission::{Admission, Overloaded, Permit};
 use super::catch_up::CatchUp;
 use super::command::{AdmittedRequest, Command, WriteReply};
-use super::disk_reserve::{DiskReserve, DiskReserveReached};
+use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
 use super::inbox::Inbox;
@@ -50,7 +50,7 @@ pub(super) struct HandleShared {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
-    pub(super) disk_reserve: DiskReserve,
+    pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) gate: Arc<WriteGate>,
     pub(super) history: Arc<History>,
     pub(super) peers: PeerReports,
@@ -101,7 +101,8 @@ impl NodeHandle {
     }
 
     /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`]
-    /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read.
+    /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read. The write
+    /// may be a delete, so a part of the disk reserve counts as room.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
         self.check_writable()?;
         Ok(self.shared.writes.reserve(bytes)?)
@@ -114,7 +115,7 @@ impl NodeHandle {
         if self.shared.view.borrow().read_only {
             return Err(WriteError::ReadOnly.into());
         }
-        Ok(self.has_room()?)
+        Ok(self.take_disk_space(0, Spender::Delete)?)
     }
 
     /// Writes, and returns once the write is durable and visible on this node.
@@ -122,7 +123,9 @@ impl NodeHandle {
         self.wait_for_versions(&write.entries).await;
         self.check_peers_can_read(&write.entries)?;
         let bytes = size_of_changes(&write.entries);
-        let outcome = self.submit(bytes, self.reserve(bytes)?, |request| Command::Write(write, request))?;
+        let permit = self.reserve(bytes)?;
+        self.take_disk_space(bytes, Spender::of_changes(&write.entries))?;
+        let outcome = self.submit(bytes, permit, |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
 
@@ -134,7 +137,6 @@ impl NodeHandle {
         command: impl FnOnce(AdmittedRequest<WriteReply>) -> Command,
     ) -> Result<oneshot::Receiver<WriteReply>, SubmitError> {
         let under_way = Some(self.shared.gate.enter()?);
-        self.take_disk_space(bytes)?;
         let (reply, outcome) = ReplySender::here();
         let command = command(AdmittedRequest { reply, permit, under_way });
         self.shared.commands.send_write(command, bytes).map_err(|_| SubmitError::Stopping)?;
@@ -148,7 +150,8 @@ impl NodeHandle {
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
-            self.take_disk_space(bytes)?;
+            let only_removes = push.ops.iter().all(|op| op.only_removes());
+            self.take_disk_space(bytes, if only_removes { Spender::Delete } else { Spender::PeerWrite })?;
         }
         let (reply, outcome) = ReplySender::here();
         let waiting = AdmittedRequest { reply, permit, under_way: None };
@@ -202,11 +205,11 @@ impl NodeHandle {
 
     /// Checks whether the disk has space for writes.
     pub fn has_room(&self) -> Result<(), DiskReserveReached> {
-        self.take_disk_space(0)
+        self.take_disk_space(0, Spender::ClientWrite)
     }
 
-    pub(super) fn take_disk_space(&self, bytes: usize) -> Result<(), DiskReserveReached> {
-        self.shared.disk_reserve.take(bytes, self.shared.writes.bytes() + self.shared.pushes.bytes())
+    pub(super) fn take_disk_space(&self, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
+        self.shared.disk_reserve.take(bytes, spender)
     }
 
     /// What the replica knew at its last commit or message.

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
+use super::disk_reserve::DiskReserve;
 use super::history::History;
 use super::observer::Observer;
 use super::replies::ReplyBatches;
@@ -20,8 +21,8 @@ use super::versions::PeerVersions;
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
-    Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId, SendOrder, TICK_MS,
-    View, Write,
+    DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
+    SendOrder, TICK_MS, View, Write,
 };
 use crate::storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 
@@ -34,6 +35,7 @@ pub(super) struct Owner {
     pub(super) history: Arc<History>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: Trimming,
+    pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
@@ -176,6 +178,8 @@ impl Owner {
                 self.history.visible(installed.checkpoint.position, wall_now());
                 // This must come first, because the answers below tell peers whether this node still wants a state.
                 self.note_damage();
+                self.disk_reserve.note_installed_state();
+                self.note_shortage();
                 self.feed(Input::Installed(installed));
                 let took_ms = wall_now().0.saturating_sub(began.0);
                 tracing::info!(%peer, keys, bytes, took_ms, "a peer's state was merged into this node's");
@@ -224,11 +228,21 @@ impl Owner {
         self.feed(Input::WantsState(keys));
     }
 
+    /// Tells the parts that free space how urgent that is.
+    fn note_shortage(&mut self) {
+        let shortage = self.disk_reserve.shortage();
+        let is_low = shortage != DiskShortage::Nothing;
+        self.replica.set_disk_shortage(shortage);
+        self.storage.set_low_on_space(is_low);
+        self.trimming.set_low_on_space(is_low.then(|| self.storage.key_bytes()));
+    }
+
     fn trim(&mut self) -> Option<Work> {
         if !self.trimming.is_due() {
             return None;
         }
         self.note_damage();
+        self.note_shortage();
         // An idle node without peers gets no inputs, but the times in its view must advance.
         self.replica.set_time(self.now());
         self.publish();
@@ -242,6 +256,9 @@ impl Owner {
         }
         if self.waiting.damage.log {
             return Some(Work::DropDamagedLog);
+        }
+        if self.trimming.closes(self.storage.open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
+            return Some(Work::CloseLogSection);
         }
         let through = self.trimming.through(&self.storage.log_sections(), &view, wall_now());
         let is_worth_it = through.is_some() || self.storage.has_garbage();

@@ -35,7 +35,7 @@ pub struct NodeOptions {
     pub admission: AdmissionLimit,
     /// The addresses of the peers, in the order of `replica.peers`, for people to see.
     pub addresses: Vec<String>,
-    /// The disk reserve: with fewer free bytes the node takes no writes. 0: there is none.
+    /// The disk reserve: with fewer free bytes the node takes only deletes from clients. 0: there is none.
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
@@ -90,6 +90,8 @@ pub fn start(
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
 
+    let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
+    let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()]);
     let committer = Committer { storage: storage.clone(), observer: observer.clone() };
     let owner = Owner {
         own: members.own,
@@ -100,6 +102,7 @@ pub fn start(
         history: history.clone(),
         transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
+        disk_reserve: disk_reserve.clone(),
         peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
         catch_up: CatchUpTracker::new(members.own, orders.len()),
         orders: order_senders,
@@ -114,10 +117,10 @@ pub fn start(
             commands,
             view,
             catch_up,
-            disk_reserve: disk_reserve(min_free_bytes, storage.clone()),
+            disk_reserve,
             storage,
-            writes: Admission::new(admission),
-            pushes: Admission::new(admission),
+            writes,
+            pushes,
             gate: Arc::default(),
             history,
             transfers,
@@ -131,9 +134,12 @@ pub fn start(
     Ok(RunningNode { handle, orders, report_requests, ended, writers })
 }
 
-fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>) -> DiskReserve {
-    // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
-    DiskReserve::new(min_free_bytes, move || storage.disk_space().map_or(u64::MAX, |space| space.free))
+fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>, waiting: [Arc<Admission>; 2]) -> Arc<DiskReserve> {
+    Arc::new(DiskReserve::new(min_free_bytes, move || {
+        // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
+        let free = storage.disk_space().map_or(u64::MAX, |space| space.free);
+        free.saturating_sub(waiting.iter().map(|admission| admission.bytes() as u64).sum())
+    }))
 }
 
 fn members(options: &ReplicaOptions, addresses: Vec<String>) -> ConfiguredMembers {

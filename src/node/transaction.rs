@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::admission::Permit;
 use super::command::Command;
+use super::disk_reserve::Spender;
 use super::handle::{NodeHandle, SubmitError, size_of_changes};
 use crate::causality::{Dot, WallMs};
 use crate::replica::{Replaces, StagedState, TraceContext, Write, WriteError};
@@ -106,12 +107,11 @@ impl NodeHandle {
         permit: &mut Permit,
     ) -> Result<(), SubmitError> {
         self.check_peers_can_read(changes)?;
-        let more = size_of_changes(changes).saturating_sub(expected);
-        if more > 0 {
-            permit.grow(more)?;
-            self.take_disk_space(more)?;
+        let bytes = size_of_changes(changes);
+        if bytes > expected {
+            permit.grow(bytes - expected)?;
         }
-        Ok(())
+        Ok(self.take_disk_space(bytes, Spender::of_changes(changes))?)
     }
 
     async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {

@@ -1,9 +1,12 @@
 //! Trimming: decides when ops leave the log. They do when every configured node has them and no interrupted watch is
 //! likely to need them, or earlier if the log would exceed its size limit.
+//!
+//! On a disk that is low on space, nothing stays for watches, and the limit is the size of the keys. Beyond that, a state
+//! transfer brings a peer up to date with fewer bytes than the log.
 
 use std::time::{Duration, Instant};
 
-use crate::causality::WallMs;
+use crate::causality::{Hlc, WallMs};
 use crate::replica::View;
 use crate::storage::LogSection;
 
@@ -12,12 +15,19 @@ use crate::storage::LogSection;
 const KEEP_MS: u64 = 10 * 60 * 1_000;
 const KEEP_BYTES: u64 = 64 << 20;
 
+/// The section that ops are appended to is not closed early if it is smaller: that takes a flush.
+const MIN_SECTION_BYTES: u64 = 1 << 20;
+
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Trimming {
     max_bytes: u64,
     /// Whether ops that a peer lacks stay even beyond the size limit.
     keeps: bool,
+    /// The size of the keys, if the disk is low on space.
+    low_on_space: Option<u64>,
+    /// Whether the last check closed a section. The next one must trim, even if as much has been written again.
+    has_closed: bool,
     next_check: Instant,
     /// Whether the last trim failed.
     failed: bool,
@@ -26,13 +36,35 @@ pub(super) struct Trimming {
 impl Trimming {
     /// For a log of about `max_bytes` at most.
     pub(super) fn new(max_bytes: u64) -> Self {
-        Self { max_bytes, keeps: false, next_check: Instant::now(), failed: false }
+        Self {
+            max_bytes,
+            keeps: false,
+            low_on_space: None,
+            has_closed: false,
+            next_check: Instant::now(),
+            failed: false,
+        }
     }
 
     /// Sets whether ops that a peer lacks stay even beyond the size limit. If keys are damaged, only the log may have
     /// these ops.
     pub(super) fn keep_what_peers_lack(&mut self, keeps: bool) {
         self.keeps = keeps;
+    }
+
+    /// Takes the size of the keys if the disk is low on space.
+    pub(super) fn set_low_on_space(&mut self, key_bytes: Option<u64>) {
+        self.low_on_space = key_bytes;
+    }
+
+    /// Whether to close the section that ops are appended to. `last` is the clock reading of its last op.
+    pub(super) fn closes(&mut self, bytes: u64, last: Hlc, now: WallMs) -> bool {
+        self.has_closed = !self.has_closed && bytes >= MIN_SECTION_BYTES && self.is_old(last, now);
+        self.has_closed
+    }
+
+    fn is_old(&self, written: Hlc, now: WallMs) -> bool {
+        self.low_on_space.is_some() || now.0.saturating_sub(written.wall().0) >= KEEP_MS
     }
 
     /// Whether it is time to decide.
@@ -55,11 +87,11 @@ impl Trimming {
     pub(super) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
         // The rest is for the part that is being appended to.
-        let max_bytes = self.max_bytes - self.max_bytes / 16;
+        let max_bytes = (self.max_bytes - self.max_bytes / 16).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {
             let is_too_much = bytes > max_bytes && !self.keeps;
             bytes -= section.bytes;
-            let is_old = now.0.saturating_sub(section.ended.wall().0) >= KEEP_MS || bytes >= KEEP_BYTES;
+            let is_old = self.is_old(section.ended, now) || bytes >= KEEP_BYTES;
             is_too_much || (is_old && view.all_have(&section.vector))
         });
         gone.last().map(|section| section.last)
@@ -69,7 +101,7 @@ impl Trimming {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causality::{Hlc, Incarnation, NodeId, Origin, VersionVector};
+    use crate::causality::{Incarnation, NodeId, Origin, VersionVector};
     use crate::replica::LinkView;
 
     const MIB: u64 = 1 << 20;
@@ -129,6 +161,27 @@ mod tests {
         keeping.keep_what_peers_lack(true);
         assert_eq!(keeping.through(&many, &none, NOW), None);
         assert_eq!(keeping.through(&sections(&[64 * MIB, 64 * MIB], 0), &peers(&[Some(10)]), NOW), Some(10));
+    }
+
+    #[test]
+    fn low_disk_keeps_only_what_peers_lack_and_not_more_than_the_keys() {
+        let (young, mut trimming) = (sections(&[10 * MIB; 5], 0), Trimming::new(1_024 * MIB));
+        trimming.set_low_on_space(Some(50 * MIB));
+        assert_eq!(trimming.through(&young, &peers(&[Some(35)]), NOW), Some(30));
+        assert_eq!(trimming.through(&young, &peers(&[None]), NOW), None);
+        trimming.set_low_on_space(Some(15 * MIB));
+        assert_eq!(trimming.through(&young, &peers(&[None]), NOW), Some(40));
+    }
+
+    #[test]
+    fn open_section_is_closed_when_old_or_on_a_low_disk() {
+        let mut trimming = Trimming::new(1_024 * MIB);
+        let ago = |ms| Hlc::at(WallMs(NOW.0 - ms));
+        assert!(!trimming.closes(MIB, ago(KEEP_MS - 1), NOW));
+        assert!(!trimming.closes(MIB - 1, ago(KEEP_MS), NOW));
+        assert!(trimming.closes(MIB, ago(KEEP_MS), NOW));
+        trimming.set_low_on_space(Some(0));
+        assert_eq!([(); 3].map(|()| trimming.closes(MIB, ago(0), NOW)), [false, true, false]);
     }
 
     #[test]

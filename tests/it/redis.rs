@@ -42,7 +42,7 @@ pub(crate) struct RedisNode {
 }
 
 impl RedisNode {
-    async fn start(settings: &[(&str, &str)]) -> Self {
+    pub(crate) async fn start(settings: &[(&str, &str)]) -> Self {
         Self::start_with(|launch| with_all(launch, settings)).await
     }
 

@@ -56,7 +56,7 @@ step_test() {
 # Tests of processes that take long or need a tool: the reference's scenarios, kills, floods, disk faults, wrong clocks, Redis.
 step_processes() {
   need_haproxy
-  run_ignored "not ($own_steps) - ($(without_shared))"
+  run_ignored "not ($own_steps) - ($long_tests) - ($(without_shared))"
 }
 
 without_shared() { # prints a filter for the tests that need a missing file of ../shared

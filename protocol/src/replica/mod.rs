@@ -112,6 +112,7 @@ pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Op, RequestRecord, TraceContext};
 pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
+pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 
 use crate::causality::{
@@ -239,6 +240,7 @@ pub struct Replica {
     read_only: bool,
     /// Whether stored keys are damaged, so that this node needs a peer's state.
     wants_state: bool,
+    disk_shortage: DiskShortage,
     received_ops: u64,
     redundant_ops: u64,
     received_pushes: u64,
@@ -280,6 +282,7 @@ impl Replica {
             writable: MinProtocol::V4,
             read_only: false,
             wants_state: false,
+            disk_shortage: DiskShortage::Nothing,
             received_ops: 0,
             redundant_ops: 0,
             received_pushes: 0,
@@ -385,7 +388,7 @@ impl Replica {
             number: self.statements,
             vector: self.applied.clone(),
             protocol: Protocol::OWN,
-            wants_state: self.wants_state,
+            wants_state: self.wants_state || self.disk_shortage == DiskShortage::PeerOps,
             clock: Some(self.now.wall),
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::causality::{Dot, Hlc, Parents};
-use crate::types::{Entry, MinProtocol};
+use crate::types::{ElementEntry, Entry, MinProtocol, Value};
 
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,17 @@ impl Op {
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
         self.entries.iter().map(Entry::min_protocol).max().unwrap_or_default()
+    }
+
+    /// Whether the op only deletes keys or elements. A delete of elements also writes the head of their collection.
+    pub fn only_removes(&self) -> bool {
+        let removes = |element: &ElementEntry| matches!(element.value, None | Some(Value::Tombstone | Value::Clearing));
+        let removes_elements = |entry: &Entry| {
+            matches!(entry.value, Some(Value::Head(_)))
+                && !entry.elements.is_empty()
+                && entry.elements.iter().all(removes)
+        };
+        self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))
     }
 
     /// Returns the ops that must be there before this one: its origin's previous op, its parents and its dependencies.

@@ -60,6 +60,17 @@ impl Change {
         }
     }
 
+    /// Whether the change only deletes a key or elements.
+    pub fn only_removes(&self) -> bool {
+        match self {
+            Self::Delete | Self::RemoveExpired(_) => true,
+            Self::Elements(changes, None | Some(Life::Until(_))) => {
+                changes.elements.values().all(|it| it.value.is_none())
+            }
+            Self::Elements(..) | Self::Set(..) | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => false,
+        }
+    }
+
     pub fn value(&self) -> Option<&Value> {
         if let Self::Set(value, _) = self { Some(value) } else { None }
     }

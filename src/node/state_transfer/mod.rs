@@ -11,11 +11,12 @@ pub use progress::{TransferProgress, TransferTotals};
 pub(super) use receiver::TransferReceiver;
 
 use super::command::Command;
+use super::disk_reserve::Spender;
 use super::handle::{NodeHandle, PushError};
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, TransferChunk};
 use crate::replica::{Input, LinkId, PushAnswer, Rejection};
 use crate::storage::StorageError;
-use receiver::ReceiveStep;
+use receiver::{ChunkSpace, ReceiveStep};
 
 impl NodeHandle {
     /// Passes on a peer's answer to a chunk of this node's state.
@@ -51,11 +52,19 @@ impl NodeHandle {
         if self.view().read_only {
             return Err(Rejection::ReadOnly.into());
         }
-        self.take_disk_space(bytes)?;
+        let space = match self.take_disk_space(bytes, Spender::PeerState) {
+            Ok(()) if self.has_room().is_ok() => ChunkSpace::Ample,
+            Ok(()) => ChunkSpace::InReserve,
+            Err(_) => ChunkSpace::Lacking,
+        };
         let shared = self.shared.clone();
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.view.borrow().clone();
             let (own, storage) = (shared.members.own, &*shared.storage);
+            if shared.transfer_receiver.declines(&chunk, space, &view, storage) {
+                // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
+                return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with: own }));
+            }
             shared.transfer_receiver.take(chunk, bytes as u64, own, &view, storage)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));

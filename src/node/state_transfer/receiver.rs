@@ -26,6 +26,9 @@ const SILENT: Duration = Duration::from_secs(10);
 /// A transfer without a new chunk for this long is dropped.
 const ABANDONED: Duration = Duration::from_secs(60);
 
+/// A node that is short of disk space asks for states until one fits. It pauses this long between two transfers.
+const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
+
 /// A new state that lacks at most this many recent ops is ready: the installation adds them while nothing else is
 /// committed.
 const FEW_OPS: u64 = 1_000;
@@ -42,6 +45,16 @@ pub(crate) struct TransferReceiver {
     is_installing: AtomicBool,
     /// Peers already logged as unfit: their state can't replace this node's damaged keys.
     unfit: Mutex<BTreeSet<NodeId>>,
+    /// When a chunk last used the disk reserve.
+    used_reserve: Mutex<Option<Instant>>,
+}
+
+/// The room that the disk has for a chunk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChunkSpace {
+    Ample,
+    InReserve,
+    Lacking,
 }
 
 struct OpenTransfer {
@@ -66,7 +79,40 @@ pub(crate) enum ReceiveStep {
 
 impl TransferReceiver {
     pub(crate) fn new(transfers: Arc<Transfers>) -> Self {
-        Self { transfers, open: Mutex::default(), is_installing: AtomicBool::new(false), unfit: Mutex::default() }
+        let (open, is_installing, unfit, used_reserve) = Default::default();
+        Self { transfers, open, is_installing, unfit, used_reserve }
+    }
+
+    /// Whether a chunk is not to be taken for lack of disk space. A transfer that does not fit is dropped.
+    pub(crate) fn declines(
+        &self,
+        chunk: &TransferChunk,
+        space: ChunkSpace,
+        view: &View,
+        storage: &dyn Storage,
+    ) -> bool {
+        match space {
+            ChunkSpace::Ample => false,
+            ChunkSpace::InReserve => {
+                let mut used = lock(&self.used_reserve);
+                let is_early = used.is_some_and(|used| used.elapsed() < LOW_DISK_PAUSE);
+                // If the peer heard that this node has all of its state and still wants one, it would send it again at once.
+                let is_useless =
+                    |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
+                let declines = chunk.head.as_ref().is_some_and(|head| is_early || is_useless(head));
+                *used = if declines { *used } else { Some(Instant::now()) };
+                declines
+            }
+            ChunkSpace::Lacking => {
+                if let Some(mut open) = self.try_open()
+                    && let Some(OpenTransfer { progress: TransferProgress { peer, keys, .. }, .. }) = *open
+                {
+                    tracing::warn!(%peer, keys, "a state transfer was dropped: the disk has no room for it");
+                    self.close(&mut open);
+                }
+                true
+            }
+        }
     }
 
     /// Takes a chunk. The replica has already accepted its sender.

@@ -5,9 +5,11 @@
 //! before the disk is full, and accepts them again as soon as there is room. `CAUSEWAY_TEST_DISK_FAULTS` sets how many
 //! calls of each kind fail, each in its own run; the default is a sample.
 
+mod bound;
 mod calls;
 mod damage;
 mod disk;
 mod file_systems;
 mod full;
+mod reserve;
 mod room;

@@ -29,18 +29,24 @@ use tracing::dispatcher::set_default;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Waits until `condition` returns a value. After [`PATIENCE`], panics with the text of `describe`.
-pub(crate) async fn until<T>(
+pub(crate) async fn until<T>(condition: impl AsyncFnMut() -> Option<T>, describe: impl AsyncFnOnce() -> String) -> T {
+    until_within(PATIENCE, condition, describe).await
+}
+
+/// Does the same as [`until`], for something that takes long even if nothing hangs.
+pub(crate) async fn until_within<T>(
+    patience: Duration,
     mut condition: impl AsyncFnMut() -> Option<T>,
     describe: impl AsyncFnOnce() -> String,
 ) -> T {
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < patience {
         if let Some(value) = condition().await {
             return value;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("gave up after {PATIENCE:?}: {}", describe().await)
+    panic!("gave up after {patience:?}: {}", describe().await)
 }
 
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {

@@ -85,6 +85,19 @@ impl SmallDisk {
         run("mount", &["-t", "tmpfs", "-o", &format!("size={bytes}"), "none", at.to_str().unwrap()]);
         Self(at.to_owned())
     }
+
+    pub(crate) fn free(&self) -> u64 {
+        let space = rustix::fs::statvfs(&self.0).unwrap();
+        space.f_bavail * space.f_frsize
+    }
+
+    /// Resizes the file `ballast` so that `free` bytes are left.
+    pub(crate) fn leave(&self, ballast: &Path, free: u64) {
+        let file = fs::OpenOptions::new().create(true).append(true).open(ballast).unwrap();
+        let length = file.metadata().unwrap().len() + self.free() - free;
+        file.set_len(length).unwrap();
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
+    }
 }
 
 impl Drop for SmallDisk {

@@ -6,6 +6,7 @@ mod crowd;
 mod damaged;
 mod duplicate_ids;
 mod faults;
+mod full_disks;
 mod members;
 mod mesh;
 mod random;

@@ -1,8 +1,6 @@
 //! A small disk that is filled and freed again.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::fs;
 
 use tempfile::TempDir;
 
@@ -38,12 +36,12 @@ async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
     let mounted_at = directory.path().join("mounted");
     let (data, ballast) = (mounted_at.join("data"), mounted_at.join("ballast"));
     let mut disk = Disk::at(directory, data);
-    let _small = SmallDisk::mount(&mounted_at, bytes);
+    let small = SmallDisk::mount(&mounted_at, bytes);
     disk.check().await;
     for time in 1..=TIMES {
         let node = disk.launch.start_ready().await;
         let before = node.log().len();
-        leave(&ballast, room);
+        small.leave(&ballast, room);
         let mut wrote = Wrote::Acknowledged;
         let mut count = 0;
         while wrote == Wrote::Acknowledged {
@@ -81,19 +79,4 @@ async fn told(disk: &mut Disk, node: &Process, before: usize) {
     assert_eq!(node.api.status().await["read_only"], true);
     let log = node.log()[before..].to_owned();
     assert!(log.contains("READ-ONLY") && log.contains("No space left on device"), "{log}");
-}
-
-/// Fills the disk except for `room` bytes.
-fn leave(ballast: &Path, room: u64) {
-    let mut file = File::create(ballast).unwrap();
-    let block = vec![1; 64 << 10];
-    loop {
-        match file.write_all(&block) {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::StorageFull => break,
-            Err(error) => panic!("{}: {error}", ballast.display()),
-        }
-    }
-    let length = file.metadata().unwrap().len();
-    file.set_len(length - room).unwrap();
 }

@@ -28,7 +28,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     let directory = TempDir::new().unwrap();
     let mounted_at = directory.path().join("mounted");
     let (data, ballast) = (mounted_at.join("data"), mounted_at.join("ballast"));
-    let _small = SmallDisk::mount(&mounted_at, SIZE);
+    let small = SmallDisk::mount(&mounted_at, SIZE);
     let cluster = Cluster::mesh_with(|id, launch| match id {
         0 => launch
             .with("CAUSEWAY_DATA_DIR", data.to_str().unwrap())
@@ -44,8 +44,9 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
 
     put(&ballast, BALLAST);
     let written = write_until_refused(full).await;
-    // Now there is no room for a smaller write, either.
-    put(&ballast, 2 << 20);
+    // The node gets some space back from its log. Now there is no room for a smaller write, or for one from a peer.
+    until(async || (full.metric("causeway_log_bytes").await? < 2e6).then_some(()), async || "no trim".to_owned()).await;
+    small.leave(&ballast, MIN_FREE * 3 / 8);
     until_not_ready(full).await;
     refused(&try_write(full, "small", "value").await);
     until(async || said(&cluster, "no room for writes").then_some(()), async || cluster.nodes[0].log()).await;

@@ -1,0 +1,26 @@
+//! The horizon of a node whose disk has no room for the ops of its peer.
+
+use super::faults::{SingleReplica, statement};
+use crate::causality::{Incarnation, NodeId, Origin, WallMs};
+use crate::replica::{DiskShortage, Input, Statement};
+
+const PEER: NodeId = NodeId(1);
+
+/// Returns whether a node may remove anything while it lacks an op of its only peer.
+fn may_remove(shortage: DiskShortage, peer_wants_state: bool) -> bool {
+    let mut single = SingleReplica::new(Some(PEER));
+    let lacked = Origin::new(PEER, Incarnation(7)).dot(1);
+    let clock = Some(WallMs(single.now_ms));
+    let answer = Statement { wants_state: peer_wants_state, clock, ..statement(PEER, 7, 1, &[lacked]) };
+    drop(single.answered(Vec::new(), answer, Vec::new()));
+    single.replica.set_disk_shortage(shortage);
+    drop(single.feed(Input::Tick));
+    single.replica.view().horizon.is_some()
+}
+
+#[test]
+fn only_a_deadlock_allows_removals_without_the_ops_of_a_peer() {
+    assert!(may_remove(DiskShortage::PeerOps, true));
+    assert!(!may_remove(DiskShortage::PeerOps, false), "the peer may still renew values");
+    assert!(!may_remove(DiskShortage::ClientWrites, true), "this node can get the ops");
+}

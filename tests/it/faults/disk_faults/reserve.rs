@@ -1,0 +1,273 @@
+//! Three nodes on small disks that are full up to their reserve. Deletes still work, and the nodes become writable again
+//! by themselves.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::cluster::expiry::clocks::{Clocks, until_removal_ran};
+use crate::redis::client::{Client, is_error};
+use crate::redis::{SHORT_LOG_BYTES, cluster_with};
+use crate::support::api::send;
+use crate::support::cluster::Cluster;
+use crate::support::namespace::{SmallDisk, enter_mounts};
+use crate::support::process::Launch;
+use crate::support::{until, until_within};
+
+const MIB: u64 = 1 << 20;
+const HOUR: i64 = 3_600;
+const VALUE_BYTES: u64 = 4_000;
+/// The values of one `MULTI`.
+const BATCH: u64 = 64;
+
+struct SmallCluster {
+    cluster: Cluster,
+    ports: [u16; 3],
+    disks: [SmallDisk; 3],
+    directory: TempDir,
+    /// How many batches were written.
+    batches: u64,
+}
+
+impl SmallCluster {
+    /// Starts nodes whose disks have so many MiB above a reserve.
+    async fn start(usable_mib: [u64; 3], reserve_mib: u64, change: impl Fn(u32, Launch) -> Launch) -> Self {
+        let directory = TempDir::new().unwrap();
+        let mounted_at = |node: usize| directory.path().join(node.to_string());
+        let disks = [0, 1, 2].map(|node| SmallDisk::mount(&mounted_at(node), (usable_mib[node] + reserve_mib) * MIB));
+        let on_small_disk = |id: u32, launch: Launch| {
+            change(id, launch)
+                .with("CAUSEWAY_DATA_DIR", mounted_at(id as usize).join("data").to_str().unwrap())
+                .with("CAUSEWAY_MIN_FREE_BYTES", &(reserve_mib * MIB).to_string())
+        };
+        let (cluster, ports) = cluster_with(on_small_disk).await;
+        Self { cluster, ports, disks, directory, batches: 0 }
+    }
+
+    fn client(&self, node: usize) -> Client {
+        Client::connect(self.ports[node])
+    }
+
+    fn ballast(&self, node: usize) -> PathBuf {
+        self.directory.path().join(format!("{node}/ballast"))
+    }
+
+    /// Fills the disk of a node with a foreign file, and waits until the node has noticed.
+    async fn leave(&self, node: usize, free_mib: u64) {
+        self.disks[node].leave(&self.ballast(node), free_mib * MIB);
+        let api = self.cluster.api(node);
+        let has_noticed = async || {
+            let answer = Some(api.get("/readyz").await).filter(|answer| answer.status == 507)?;
+            // The node may give some space back meanwhile.
+            answer.json()["free"].as_u64().filter(|free| *free <= self.disks[node].free())
+        };
+        until(has_noticed, async || api.get("/readyz").await.body).await;
+    }
+
+    /// Writes a batch of new keys with these options of `SET`. Returns `false` if the disk has no room.
+    fn write(&mut self, client: &mut Client, options: &str) -> bool {
+        let (first, value) = (self.batches * BATCH, "v".repeat(VALUE_BYTES as usize));
+        let sets: String = (first..first + BATCH).map(|key| format!("SET {key:07} {value}{options}; ")).collect();
+        let reply = client.pipeline(&format!("MULTI; {sets}EXEC")).pop().unwrap();
+        assert!(!is_error(&reply) || reply.to_string().contains("too little room on the disk"), "{reply}");
+        self.batches += u64::from(!is_error(&reply));
+        !is_error(&reply)
+    }
+
+    /// Writes to these nodes in turn, until they have taken at least `mib` and all refuse more.
+    async fn fill(&mut self, nodes: &[usize], mib: u64, options: &str) {
+        let (first, mut clients) = (self.batches, Vec::from_iter(nodes.iter().map(|node| self.client(*node))));
+        let is_full = async || {
+            while clients.iter_mut().map(|client| self.write(client, options)).filter(|taken| *taken).count() > 0 {}
+            ((self.batches - first) * BATCH * VALUE_BYTES >= mib * MIB).then_some(())
+        };
+        until_within(Duration::from_secs(120), is_full, async || format!("{mib} MiB don't fit")).await;
+    }
+
+    /// Waits until all nodes store so many keys and take writes, and checks that no commit has failed.
+    async fn until_recovered(&mut self, keys: u64) {
+        for node in 0..3 {
+            let api = self.cluster.api(node).clone();
+            let has_recovered =
+                async || (api.metric("causeway_keys").await == Some(keys as f64) && api.is_ready().await).then_some(());
+            let describe = async || format!("{}\n{}", api.status().await, self.cluster.nodes[node].log());
+            // With real clocks, the grace period takes a minute.
+            until_within(Duration::from_secs(120), has_recovered, describe).await;
+            assert!(!self.cluster.nodes[node].log().contains("ERROR"), "{}", self.cluster.nodes[node].log());
+        }
+        self.cluster.until_converged().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
+async fn every_kind_of_delete_may_use_the_reserve() {
+    if !enter_mounts() {
+        return;
+    }
+    let small = SmallCluster::start([32; 3], 64, |_, launch| launch).await;
+    let [mut full, mut peer] = [0, 1].map(|node| small.client(node));
+    for side in ["own", "peer"] {
+        let keys = ["del", "unlink", "getdel", "expire", "past", "http", "null", "prefix/1"];
+        full.call(&format!("MSET {}", keys.map(|key| format!("{side}/{key} v")).join(" ")));
+        full.call(&format!("HSET {side}/hash a 1 b 2; HINCRBY {side}/hash n 1; SADD {side}/set a b c"));
+        full.call_in_batches(&format!("SADD {side}/large"), (0..10_000).map(|member| member.to_string()));
+        full.call(&format!("INCR {side}/counter"));
+    }
+    small.cluster.until_converged().await;
+    // Too little for a peer's other writes, and for its state.
+    small.leave(0, 28).await;
+    for write in ["SET k v", "INCR own/counter", "EXPIRE own/del 9", "MULTI; HDEL own/hash a; HSET own/hash c 1; EXEC"]
+    {
+        full.expect_error(write, "too little room on the disk");
+    }
+
+    for (node, side, client) in [(0, "own", &mut full), (1, "peer", &mut peer)] {
+        let deletes =
+            "DEL @/del @/counter; UNLINK @/unlink @/large; GETDEL @/getdel; EXPIRE @/expire -1; PEXPIREAT @/past 1";
+        client.expect(&deletes.replace('@', side), json!([2, 2, "v", 1, 1]));
+        client.call(&"HDEL @/hash a; HDEL @/hash n; SREM @/set a; SPOP @/set".replace('@', side));
+        let api = small.cluster.api(node);
+        let by_path = [format!("/keys/{side}/http"), format!("/keys?prefix={side}/prefix/")];
+        let by_null = api.patch("", &json!({ format!("{side}/null"): null }));
+        for request in by_path.iter().map(|path| api.request(Method::DELETE, path)).chain([by_null]) {
+            let answer = send(request).await.unwrap();
+            assert_eq!(answer.status, 200, "{}", answer.body);
+        }
+    }
+    small.cluster.until_converged().await;
+    full.expect("DBSIZE; HLEN peer/hash; SCARD peer/set", json!([4, 1, 1]));
+    full.call("FLUSHALL");
+    // The elements of the large sets go last.
+    let api = small.cluster.api(0);
+    api.until_metric("causeway_keys", |keys| keys == 0.0).await;
+    small.cluster.until_converged().await;
+
+    // The last quarter is for flushes and compactions.
+    small.leave(0, 8).await;
+    let answer = send(api.request(Method::DELETE, "/keys/k")).await.unwrap();
+    assert_eq!((answer.status, &answer.json()["limit"]), (507, &json!(16 * MIB)));
+}
+
+/// The values that stay don't fit into the free space a second time.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
+async fn deleting_a_part_makes_room_also_after_a_restart() {
+    if !enter_mounts() {
+        return;
+    }
+    let short_log = |_, launch: Launch| launch.with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string());
+    let mut small = SmallCluster::start([100; 3], 100, short_log).await;
+    small.cluster.nodes.drain(1..).for_each(|peer| peer.kill());
+    small.fill(&[0], 90, "").await;
+    small.cluster.api(0).until_trimmed(SHORT_LOG_BYTES).await;
+    small.cluster.nodes.remove(0).kill();
+    small.disks[0].leave(&small.ballast(0), 85 * MIB);
+    let node = small.cluster.launches[0].start();
+    let is_full = async || send(node.api.request(Method::GET, "/readyz")).await.ok().filter(|it| it.status == 507);
+    until(is_full, async || node.log()).await;
+
+    let (mut client, keys) = (small.client(0), small.batches * BATCH);
+    client.call_in_batches("DEL", (0..keys).step_by(3).map(|key| format!("{key:07}")));
+    until(async || node.api.is_ready().await.then_some(()), async || node.log()).await;
+    client.expect("DBSIZE; STRLEN 0000001", json!([keys - keys.div_ceil(3), VALUE_BYTES]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace and libfaketime"]
+async fn session_store_recovers_each_time_that_it_is_full() {
+    if !enter_mounts() {
+        return;
+    }
+    let clocks = Clocks::new();
+    let mut small = SmallCluster::start([24; 3], 150, |node, launch| clocks.attach(node, launch)).await;
+    for round in 1..=3 {
+        small.fill(&[0, 1, 2], 18, " EX 3600").await;
+        clocks.set_all(round * 3 * HOUR);
+        small.until_recovered(0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace, and takes minutes"]
+async fn long_session_store_recovers_each_time_with_real_clocks() {
+    if !enter_mounts() {
+        return;
+    }
+    let mut small = SmallCluster::start([100; 3], 150, |_, launch| launch).await;
+    for _ in 0..3 {
+        small.fill(&[0, 1, 2], 75, " EX 2").await;
+        small.until_recovered(0).await;
+    }
+}
+
+/// Each node fills its disk during a partition. Afterwards, none has room for the writes of another.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace and libfaketime"]
+async fn full_nodes_do_not_block_each_other() {
+    if !enter_mounts() {
+        return;
+    }
+    let clocks = Clocks::new();
+    let mut small = SmallCluster::start([12; 3], 64, |node, launch| clocks.attach(node, launch)).await;
+    (0..3).for_each(|node| small.cluster.cut_off(node));
+    for node in 0..3 {
+        small.fill(&[node], 10, " EX 3600").await;
+    }
+    // Only deletes fit, both after a flush and without the log.
+    for node in 0..3 {
+        small.leave(node, 31).await;
+    }
+    small.cluster.heal();
+    clocks.set_all(3 * HOUR);
+    for node in 0..3 {
+        small.cluster.api(node).until_metric("causeway_keys", |keys| keys == 0.0).await;
+    }
+    small.cluster.until_converged().await;
+}
+
+/// The delete comes after more writes than fit on the disk of one node.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
+async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
+    if !enter_mounts() {
+        return;
+    }
+    let mut small = SmallCluster::start([8, 200, 200], 48, |_, launch| launch).await;
+    let mut peer = small.client(1);
+    while small.batches * BATCH * VALUE_BYTES < 30 * MIB {
+        assert!(small.write(&mut peer, ""));
+    }
+    let has_refused =
+        async || small.cluster.api(1).get("/metrics").await.body.contains("\"unavailable\"").then_some(());
+    until(has_refused, async || small.cluster.nodes[0].log()).await;
+    peer.call("FLUSHALL; SET stays v");
+    small.until_recovered(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace and libfaketime"]
+async fn expired_collection_waits_for_no_member_on_a_low_disk() {
+    if !enter_mounts() {
+        return;
+    }
+    let clocks = Clocks::new();
+    let mut small = SmallCluster::start([32; 3], 64, |node, launch| clocks.attach(node, launch)).await;
+    small.client(0).call("HSET hash a 1; EXPIRE hash 60; SET string v EX 60");
+    small.cluster.until_converged().await;
+    small.cluster.cut_off(2);
+    // A jump of the clocks also moves the moment at which a member was last heard. A restart forgets that moment.
+    for node in [0, 1] {
+        small.cluster.restart(node).await;
+    }
+    clocks.set_all(HOUR);
+    let api = small.cluster.api(0);
+    api.until_metric("causeway_keys", |keys| keys < 2.0).await;
+    until_removal_ran(api).await;
+    assert_eq!(api.metric("causeway_keys").await, Some(1.0), "node 2 may have renewed the hash");
+    small.leave(0, 56).await;
+    api.until_metric("causeway_keys", |keys| keys == 0.0).await;
+}
