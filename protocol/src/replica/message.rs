@@ -22,7 +22,7 @@ pub struct Statement {
     pub vector: VersionVector,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,
-    /// Whether the node's stored data is damaged, so that it needs the whole state of a peer.
+    /// Whether the node needs the whole state of a peer: its stored data is damaged, or its disk has no room for the ops.
     pub wants_state: bool,
     /// The node's own wall clock; `None` from nodes before version 3 of the protocol.
     pub clock: Option<WallMs>,

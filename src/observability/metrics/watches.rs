@@ -145,8 +145,8 @@ impl DiskReserveWatch {
                     tracing::warn!(
                         free_bytes = free,
                         min_free_bytes = min_free,
-                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads still \
-                         work",
+                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads and \
+                         deletes still work",
                         free >> 20,
                         min_free >> 20
                     );

@@ -1,8 +1,6 @@
 //! A small disk with a disk reserve: the node refuses writes while less is free, and nothing fails.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
-use std::path::Path;
+use std::fs;
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -14,8 +12,6 @@ use crate::support::until;
 
 const SIZE: u64 = 64 << 20;
 const MIN_FREE: u64 = 16 << 20;
-/// Leaves room for a few MiB of writes.
-const BALLAST: usize = 40 << 20;
 /// More writes than fit.
 const TOO_MANY: usize = 1_000;
 
@@ -42,9 +38,10 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     cluster.until_acknowledged().await;
     let before = cluster.nodes[1].log().len();
 
-    put(&ballast, BALLAST);
+    small.leave(&ballast, MIN_FREE + (8 << 20));
     let written = write_until_refused(full).await;
-    // The node gets some space back from its log. Now there is no room for a smaller write, or for one from a peer.
+    // Now there is no room for a smaller write, either. Once the log is trimmed, there is none for one from a peer.
+    small.leave(&ballast, MIN_FREE * 7 / 8);
     until(async || (full.metric("causeway_log_bytes").await? < 2e6).then_some(()), async || "no trim".to_owned()).await;
     small.leave(&ballast, MIN_FREE * 3 / 8);
     until_not_ready(full).await;
@@ -85,12 +82,6 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     assert_eq!(log.matches("room for writes").count(), 2, "one line a change:\n{log}");
 }
 
-/// Appends to a file.
-fn put(path: &Path, bytes: usize) {
-    let mut file: File = OpenOptions::new().create(true).append(true).open(path).unwrap();
-    file.write_all(&vec![1; bytes]).unwrap();
-}
-
 async fn try_write(api: &Api, key: &str, value: &str) -> Answer {
     send(api.patch("", &json!({ key: value }))).await.unwrap()
 }
@@ -118,10 +109,11 @@ fn refused(answer: &Answer) {
     assert_eq!(answer.header("retry-after"), Some("10"));
 }
 
+/// Waits until the node has noticed that less than half of the reserve is free.
 async fn until_not_ready(api: &Api) {
     let not_ready = async || {
         let answer = api.get("/readyz").await;
-        (answer.status != 200).then(|| refused(&answer))
+        (answer.status != 200 && answer.json()["free"].as_u64()? < MIN_FREE / 2).then(|| refused(&answer))
     };
     until(not_ready, async || "it is ready".to_owned()).await;
 }
