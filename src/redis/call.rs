@@ -127,6 +127,11 @@ impl<'a> Call<'a, '_> {
         self.check_covered(&key, "the key").map(|()| key)
     }
 
+    /// Whether the client may use all keys with this prefix.
+    pub(super) fn covers(&self, prefix: &str) -> bool {
+        self.session.grant.as_ref().is_none_or(|grant| grant.is_for(prefix))
+    }
+
     pub(super) fn has(&self, scope: Scope) -> bool {
         self.session.grant.as_ref().is_none_or(|grant| grant.has(scope))
     }

@@ -9,6 +9,8 @@ use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::reply::Reply;
 use crate::security::auth::Scope;
+use crate::types::KeyCount;
+use crate::types::key_name::DATABASES;
 use crate::usage::{self, CpuTime};
 
 type Section = (&'static str, fn(&Call, &mut InfoText));
@@ -16,7 +18,7 @@ type Section = (&'static str, fn(&Call, &mut InfoText));
 /// `INFO` shows this section only if it is asked for, or for all.
 const NOT_BY_DEFAULT: &str = "Commandstats";
 
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 11] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -29,6 +31,7 @@ const SECTIONS: [Section; 10] = [
     (NOT_BY_DEFAULT, commands),
     ("Errorstats", errors),
     ("Cluster", |_, text| text.field("cluster_enabled", 0)),
+    ("Keyspace", keyspace),
 ];
 
 struct InfoText {
@@ -155,5 +158,19 @@ fn commands(Call { server, .. }: &Call, text: &mut InfoText) {
 fn errors(Call { server, .. }: &Call, text: &mut InfoText) {
     for (code, count) in server.options.metrics.errors_by_code() {
         text.status(format_args!("errorstat_{code}"), format_args!("count={count}"));
+    }
+}
+
+/// Without the scope `status`, a client sees the databases in which it may call `DBSIZE`.
+fn keyspace(call: &Call, text: &mut InfoText) {
+    let may_count = |database: usize| call.has(Scope::Read) && call.covers(DATABASES[database]);
+    for (database, count) in call.server.node.key_counts().into_iter().flatten().enumerate() {
+        let KeyCount { keys, expiring, mean_ttl_ms } = count;
+        if keys > 0 && (text.shows_status || may_count(database)) {
+            text.field(
+                format_args!("db{database}"),
+                format_args!("keys={keys},expires={expiring},avg_ttl={mean_ttl_ms}"),
+            );
+        }
     }
 }

@@ -186,7 +186,7 @@ async fn info_has_the_names_and_the_counts_of_redis() {
     });
     let own_names = Vec::from_iter(ours.keys().filter(|name| !theirs.contains_key(*name)));
     assert_eq!(own_names, ["causeway_node", "causeway_state", "causeway_version", "server_name"]);
-    let counts = "keyspace_hits keyspace_misses total_commands_processed total_error_replies total_net_input_bytes";
+    let counts = "keyspace_hits keyspace_misses total_commands_processed total_error_replies total_net_input_bytes db0";
     for name in counts.split(' ') {
         assert_eq!(ours[name], theirs[name], "{name}");
     }

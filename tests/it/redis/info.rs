@@ -79,6 +79,20 @@ async fn info_describes_the_process_and_its_connections() {
 }
 
 #[tokio::test]
+async fn info_counts_the_keys_of_each_database() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    client.call("MSET a 1 db3/a 1; SADD s x y; SET gone 1 PX 1; SELECT 3; SET a 1 EX 9000; SET b 1");
+    let now = client.time_ms();
+    client.until_after(now + 1).await;
+    let found = info(&mut client, "INFO keyspace");
+    assert_eq!((found.len(), &*found["db0"]), (2, "keys=3,expires=0,avg_ttl=0"));
+    let third = fields(found["db3"].split(','), '=');
+    assert_has(&third, "keys=2 expires=1");
+    assert!((8_000_000..=9_000_000).contains(&number(&third, "avg_ttl")), "{third:?}");
+}
+
+#[tokio::test]
 async fn client_list_shows_what_each_connection_does() {
     let node = RedisNode::start(&[]).await;
     let (mut client, mut other) = (node.client(), node.client());
@@ -124,12 +138,13 @@ async fn info_and_client_list_show_only_what_the_token_covers() {
     let [shop, _, monitor, reader, writer] = &mut all;
     let by_id = format!("CLIENT LIST ID {}", writer.call("SET a 1; SELECT 2; SET a 1; CLIENT ID"));
     assert_eq!([clients(shop, &by_id).len(), clients(monitor, &by_id).len()], [0, 1]);
-    for (client, users, has_status) in [
-        (shop, "shop shop", false),
-        (monitor, "shop shop status read write default", true),
-        (reader, "read", false),
-        (writer, "write", false),
+    for (client, databases, users, has_status) in [
+        (shop, "db2", "shop shop", false),
+        (monitor, "db0 db2", "shop shop status read write default", true),
+        (reader, "db0 db2", "read", false),
+        (writer, "", "write", false),
     ] {
+        assert_eq!(Vec::from_iter(info(client, "INFO keyspace").into_keys()).join(" "), databases);
         assert_eq!(Vec::from_iter(clients(client, "CLIENT LIST").iter().map(|it| &*it["user"])).join(" "), users);
         let found = info(client, "INFO everything");
         assert_has(&found, "redis_version=7.0.0 loading=0 role=master maxmemory_policy=noeviction");
