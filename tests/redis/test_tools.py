@@ -92,6 +92,17 @@ def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
     assert ask(node, "GET", "k") == "typed"
 
 
+@both_tools
+def test_the_statistics_have_numbers(node: Node, tool: str) -> None:
+    ask(node, stdin=b"MSET a 1 b 2\nSELECT 3\nSET c 3\n")
+    terminal, device = pty.openpty()
+    with running([tool, "-p", str(node.redis_port), "--stat", "-i", "0.1"], stdout=device):
+        # Keys, memory, clients, blocked clients, requests with their increase, and connections.
+        type_until(terminal, "", r"\n3 +[\d.]+[MG] +1 +0 +\d+ \(\+1\) +\d+ *\r\n")
+    os.close(terminal)
+    os.close(device)
+
+
 def test_the_documented_commands(node: Node) -> None:
     benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in documented("Tools", node).splitlines())
     measured = re.findall(r"([A-Z_]+)(?: \(10 keys\))?: \S+ requests per second", benchmark)

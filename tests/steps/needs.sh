@@ -34,10 +34,11 @@ need_python_client() {
   pip install --quiet --no-deps --no-build-isolation --force-reinstall clients/python
 }
 
-need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries of the drivers that tests/redis/test_apps.py runs
+need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries for tests/redis/test_apps.py and its drivers
   CAUSEWAY_TEST_APPS=$(readlink -f "$1")
   export CAUSEWAY_TEST_APPS CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
   grep -E '^(launchdarkly-server-sdk|redis|requests)==' "$1/requirements.txt" >"$scratch/requirements.txt"
+  echo valkey==6.2.0 >>"$scratch/requirements.txt"
   (PIP_CONSTRAINT=$CAUSEWAY_TEST_APPS/requirements.txt need_python redis-apps "$scratch/requirements.txt")
 }
 
