@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::client::Client;
+use super::client::{Client, EMPTY};
 use super::{RedisNode, cluster};
 use crate::operations::commands::Run;
 use crate::support::api::send;
@@ -65,7 +65,7 @@ async fn check_reads_no_value(node: &RedisNode) {
     let commands = [
         ("DBSIZE; EXISTS k0 k1 no; TOUCH k0; TYPE k0; TTL k0".to_owned(), json!([KEYS, 2, 1, "+string", -1])),
         ("STRLEN k0; KEYS k0*; SCAN 0 MATCH k0* TYPE string".to_owned(), json!([VALUE_BYTES, ["k0"], ["0", ["k0"]]])),
-        ("EXPIRE k1 1000; TTL k1; PERSIST k1; TTL k1".to_owned(), json!([1, 1_000, 1, -1])),
+        ("EXPIRE k1 1000; EXPIRE k1 9 GT; PERSIST k1; TTL k1".to_owned(), json!([1, 0, 1, -1])),
         ("SET k2 v NX; SETNX k2 v; MSETNX k2 v; SET k2 v XX KEEPTTL".to_owned(), json!([null, 0, 0, "+OK"])),
         (format!("SET k3 v; SET k4 {other} EX 1000; MSET k5 v"), json!(["+OK", "+OK", "+OK"])),
         ("RENAMENX k3 k6; COPY k3 k6; RENAME k3 k6".to_owned(), json!([0, 0, "+OK"])),
@@ -102,6 +102,24 @@ async fn what_needs_no_value_reads_none() {
     let with_tables = restored(&node, &directory).await;
     check_reads_no_value(&node).await;
     check_reads_no_value(&with_tables).await;
+}
+
+#[tokio::test]
+async fn a_value_that_was_not_read_is_not_lost() {
+    let (source, directory) = (RedisNode::start(&[SMALL_CACHE]).await, TempDir::new().unwrap());
+    write_large(&mut source.client());
+    for node in [&restored(&source, &directory).await, &source] {
+        let mut client = node.client();
+        client.call("MULTI; EXPIRE k0 1000; APPEND k0 x; EXPIRE k1 1000; RENAME k1 moved; PERSIST moved; EXEC");
+        assert!(client.call("GET k0") == large(0) + "x" && client.call("GET moved") == large(1));
+        assert!(client.call("EXPIRE k2 1000; PERSIST k2; GETEX k2 EX 1000") == large(2));
+        client.expect(&format!("SET k3 {EMPTY} EX 1000; STRLEN k3; STRLEN k2"), json!(["+OK", 0, VALUE_BYTES]));
+        assert_eq!(client.call(&format!("SET k4 {} EX 1000; GETRANGE k4 0 7", large(5))), "00000005");
+        // The same value with an expiry is a renewal, which keeps the dot.
+        let before = node.process.api.siblings("k5").await;
+        assert_eq!(client.call(&format!("SET k5 {} EX 1000; PERSIST k5", large(5))), 1);
+        assert!(node.process.api.siblings("k5").await == before);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
