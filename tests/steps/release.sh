@@ -130,14 +130,16 @@ step_redis() {
   fi
   if [ -d "$kits/apps" ]; then
     need_redis_apps "$kits/apps"
-    selected+=(test_apps.py::test_launchdarkly_stores_1500_flags)
+    # Installing the exporter would start a service.
+    PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
+    selected+=(test_apps.py::test_{launchdarkly_stores_1500_flags,the_prometheus_exporter,libraries_parse_the_descriptions})
     if command -v gitea >/dev/null; then
       selected+=(test_apps.py::test_gitea_caches_after_long_use)
     else
       leave_out "Gitea with its cache in Causeway, because gitea is not installed"
     fi
   else
-    leave_out "Gitea and LaunchDarkly, whose drivers are not in $kits/apps"
+    leave_out "Gitea, LaunchDarkly and the exporter for Prometheus, whose drivers are not in $kits/apps"
   fi
   need_python_client
   CAUSEWAY_BINARY=$binary check_python tests/redis "${selected[@]}"
