@@ -84,7 +84,7 @@ fn normalized(command: &str, reply: &Value) -> Value {
         "hgetall" => json!([shape(reply), sorted(reply, 2)]),
         "scan" | "sscan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
         "hscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
-        "hrandfield" | "srandmember" | "randomkey" | "time" | "hello" | "command" | "info" => shape(reply),
+        "hrandfield" | "srandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => shape(reply),
         "client" if reply.is_number() => shape(reply),
         _ => reply.clone(),
     }
