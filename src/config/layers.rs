@@ -105,7 +105,11 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("max_connections", Some("4096"), "Maximum open connections on each HTTP port"),
     setting("redis_max_connections", Some("10240"), "Maximum open connections on the Redis port"),
-    setting("min_free_bytes", Some("1073741824"), "Disk reserve: with less free space, clients can only delete; 0: none"),
+    setting(
+        "min_free_bytes",
+        Some("1073741824"),
+        "Disk reserve: with less free space, clients can only delete; 0: none",
+    ),
     setting(
         "log_max_bytes",
         Some("1073741824"),

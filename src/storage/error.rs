@@ -13,7 +13,7 @@ pub enum StorageError {
     Engine(String),
     /// A file can't be read or written. The error names it.
     #[error("{0}")]
-    Log(#[source] io::Error),
+    File(#[source] io::Error),
     /// The content of a record is not valid.
     #[error("{record} is damaged: {problem}")]
     Damaged { record: String, problem: String },

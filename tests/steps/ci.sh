@@ -23,7 +23,7 @@ run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that ma
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
-  need_packages build-essential curl iproute2 iptables jq libfaketime python3-venv redis-tools shellcheck strace xz-utils
+  need_packages bindfs build-essential curl iproute2 iptables jq libfaketime mergerfs python3-venv redis-tools shellcheck strace xz-utils
   need_nextest
   # Debian's package redis-server would start a service. Its program is only a link to this one.
   mkdir -p "$target/tools"

@@ -47,7 +47,7 @@ impl CommitState {
         let (engine, appends) = (keys.engine(), &batch.appends);
         engine.compactor.wait_for_room()?;
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
-        engine.directory.allow(needed).map_err(StorageError::Log)?;
+        engine.directory.allow(needed).map_err(StorageError::File)?;
         let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off

@@ -19,7 +19,7 @@ use lsm_tree::{AbstractTree, AnyTree};
 
 use super::cleaner::{self, Cleaner, CleaningStep, DiskRoom, MAX_FULL_COMPACTION_BYTES};
 use super::directory;
-use super::engine::engine_error;
+use super::engine::table_error;
 use super::read_versions::ReadVersions;
 use super::record::Section;
 use super::write_buffer::WriteBuffer;
@@ -212,7 +212,9 @@ impl CompactorShared {
     fn flush(&self) {
         while self.wait_for_buffer() {
             let SealedBuffer { buffer, position } = self.lock().sealed[0].clone();
-            if self.attempt("write a table", move || self.write_tables(&buffer)) {
+            if self.attempt("write a table", move || {
+                self.write_tables(&buffer).map_err(|error| table_error(&self.tree, error))
+            }) {
                 self.versions.remove_oldest_buffer();
                 let mut state = self.lock();
                 state.sealed.pop_front();
@@ -243,7 +245,7 @@ impl CompactorShared {
         let mut cleaner = Cleaner::default();
         while self.wait_for_tables() {
             self.attempt("compact tables", || {
-                let compacted = self.step(&mut cleaner).map_err(|error| engine_error("a table of the keys", error));
+                let compacted = self.step(&mut cleaner).map_err(|error| table_error(&self.tree, error));
                 match self.damage.track_damage(compacted) {
                     Err(StorageError::Damaged { problem, .. }) => {
                         self.stop_compaction(&problem);

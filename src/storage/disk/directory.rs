@@ -304,7 +304,7 @@ pub(super) fn unusable(path: &Path, error: StorageError) -> OpenError {
     let path = path.to_owned();
     match error {
         StorageError::Engine(problem) | StorageError::Unfit(problem) => OpenError::Engine { path, problem },
-        StorageError::Log(error) => io_error(&path, error),
+        StorageError::File(error) => io_error(&path, error),
         damaged @ StorageError::Damaged { .. } => OpenError::Damaged { path, problem: damaged.to_string() },
     }
 }

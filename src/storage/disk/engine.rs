@@ -93,15 +93,14 @@ impl Engine {
         tables::check(path)?;
         // Read versions begin above 0, which does not stand for any state.
         let seqno = SequenceNumberCounter::new(1);
-        let tree =
-            config(path, &seqno, options).open().map_err(|error| engine_error(&path.display().to_string(), error))?;
+        let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         let versions = ReadVersions::new(seqno.clone());
         let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::Log)?, AtomicU64::new(0));
+        let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::File)?, AtomicU64::new(0));
         let engine =
             Self { compactor, tree, seqno, versions, write_buffer_bytes, pointed_bytes, files, damage, directory };
         if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
@@ -209,7 +208,9 @@ impl Engine {
     pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
         match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
             Some(value) => Ok(value),
-            None => self.track_damage(self.tree.get(key, version.seqno).map_err(table_error)),
+            None => {
+                self.track_damage(self.tree.get(key, version.seqno).map_err(|error| table_error(&self.tree, error)))
+            }
         }
     }
 
@@ -237,9 +238,10 @@ impl Engine {
             Some((key, [_, ..])) => Bound::Excluded(key),
             _ => Bound::Included(range.start),
         };
-        let damage = self.damage.clone();
+        let (damage, tree) = (self.damage.clone(), self.tree.clone());
         let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
-        let stored = stored.map(move |record| damage.track_damage(record.into_inner().map_err(table_error)));
+        let stored = stored
+            .map(move |record| damage.track_damage(record.into_inner().map_err(|error| table_error(&tree, error))));
         let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
         version.buffers.iter().rev().fold(stored, |older, buffer| {
             let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
@@ -309,22 +311,19 @@ fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> C
         ]))
 }
 
-fn table_error(error: lsm_tree::Error) -> StorageError {
-    engine_error("a table of the keys", error)
+pub(super) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageError {
+    engine_error(&tree.tree_config().path, error)
 }
 
-/// Converts an error of the engine that concerns a record.
-pub(super) fn engine_error(record: &str, error: lsm_tree::Error) -> StorageError {
-    if is_damage(&error) { StorageError::damaged(record, error) } else { StorageError::Engine(error.to_string()) }
-}
-
-/// Whether the error says that a file does not hold what was written.
-fn is_damage(error: &lsm_tree::Error) -> bool {
+/// Converts an error of the engine in a directory. It does not say which file it concerns.
+fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
     match error {
-        // The file is too short. Other I/O errors come from the disk or the system.
-        lsm_tree::Error::Io(error) => {
-            matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
+        // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.
+        lsm_tree::Error::Io(error)
+            if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData) =>
+        {
+            StorageError::File(tables::name_file(keys, error))
         }
-        _ => true,
+        other => StorageError::damaged(format!("a file in {}", keys.display()), other),
     }
 }

@@ -61,7 +61,7 @@ impl Generations {
     /// Opens the generation that the log names. Creates it if it is the first and does not exist.
     pub(super) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
-        if number > 0 && !path.try_exists().at(&path).map_err(StorageError::Log)? {
+        if number > 0 && !path.try_exists().at(&path).map_err(StorageError::File)? {
             return Err(StorageError::damaged("the store", format!("{} is missing", path.display())));
         }
         self.generation(number, path, true)
@@ -70,14 +70,14 @@ impl Generations {
     /// Creates an empty generation. Its files go with it, unless the log names it by then.
     pub(super) fn create(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
-        files::remove_dir(&path).map_err(StorageError::Log)?;
+        files::remove_dir(&path).map_err(StorageError::File)?;
         let generation = self.generation(number, path, false)?;
-        files::sync_dir(&self.store).map_err(StorageError::Log)?;
+        files::sync_dir(&self.store).map_err(StorageError::File)?;
         Ok(generation)
     }
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
-        let _hidden = HiddenStrays::hide(&path).map_err(StorageError::Log)?;
+        let _hidden = HiddenStrays::hide(&path).map_err(StorageError::File)?;
         let engine =
             Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })

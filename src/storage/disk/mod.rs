@@ -158,12 +158,12 @@ impl DiskStorage {
         let (remover, found) = (Arc::new(FileRemover::default()), DamageCount::default());
         let generations = Generations { store: store.clone(), directory: claimed.clone(), options, remover, found };
         let open = || {
-            files::check_writable(&store).map_err(StorageError::Log)?;
+            files::check_writable(&store).map_err(StorageError::File)?;
             let (appender, log) =
                 oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
             let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.raise_format(BASE_FORMAT))?;
-            generations.remove_others(keys.generation.number).map_err(StorageError::Log)?;
+            generations.remove_others(keys.generation.number).map_err(StorageError::File)?;
             Ok((appender, log, Arc::new(keys), recovered))
         };
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
@@ -266,7 +266,7 @@ impl DiskStorage {
 
     /// Replaces [`StoredVersions::peers`], durably.
     pub fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
-        self.generations.directory.store_peer_versions(peers).map_err(StorageError::Log)
+        self.generations.directory.store_peer_versions(peers).map_err(StorageError::File)
     }
 
     pub fn log_id(&self) -> LogId {
@@ -283,7 +283,7 @@ impl DiskStorage {
     }
 
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        directory::bytes(&self.path).map_err(StorageError::Log)
+        directory::bytes(&self.path).map_err(StorageError::File)
     }
 
     /// Locks out commits. Fails if an earlier commit failed.
@@ -313,14 +313,14 @@ fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> 
         fs::create_dir_all(unfinished.join(LOG)).at(&unfinished)?;
         oplog::create(&unfinished.join(LOG))
     };
-    create().map_err(StorageError::Log)?;
+    create().map_err(StorageError::File)?;
     drop(Engine::open(&unfinished.join(generation::KEYS), claimed.clone(), options, DamageTracker::default())?);
     let name = || {
         files::sync_all(&unfinished)?;
         fs::rename(&unfinished, path.join(STORE)).at(&path.join(STORE))?;
         files::sync_dir(path)
     };
-    name().map_err(StorageError::Log)
+    name().map_err(StorageError::File)
 }
 
 impl Storage for DiskStorage {
@@ -376,7 +376,7 @@ impl Storage for DiskStorage {
     }
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
-        directory::space(&self.path).map_err(StorageError::Log)
+        directory::space(&self.path).map_err(StorageError::File)
     }
 }
 

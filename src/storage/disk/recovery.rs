@@ -95,7 +95,7 @@ impl<F: Fn() -> io::Result<()>> Recovery<'_, F> {
     fn write(&mut self) -> Result<(), StorageError> {
         self.redo.write()?;
         if self.engine.is_full() {
-            (self.before_files)().map_err(StorageError::Log)?;
+            (self.before_files)().map_err(StorageError::File)?;
             self.engine.seal(&self.recovered.checkpoint);
         }
         Ok(())

@@ -145,7 +145,7 @@ impl StateBuilder {
         self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
         let needed = keys.iter().map(|(_, siblings)| siblings.min_protocol()).max().unwrap_or_default();
-        self.generation.engine().directory.allow(needed).map_err(StorageError::Log)?;
+        self.generation.engine().directory.allow(needed).map_err(StorageError::File)?;
         let is_behind = |key: &Address| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.records_after(self.incoming.through())).into_iter().flatten();
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));

@@ -9,10 +9,11 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use lsm_tree::checksum::ChecksummedWriter;
 
+use super::value_files::DIRECTORY as VALUE_FILES;
 use crate::storage::StorageError;
 use crate::storage::files::{self, FileResult};
 
@@ -25,22 +26,36 @@ const TRAILER: &[u8] = b"SFA!";
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     let (current, tables) = (path.join("current"), path.join(TABLES));
     // The engine's own errors name no file.
-    [path, &tables, &path.join("large")].into_iter().try_for_each(files::check_writable).map_err(StorageError::Log)?;
+    [path, &tables, &path.join(VALUE_FILES)]
+        .into_iter()
+        .try_for_each(files::check_writable)
+        .map_err(StorageError::File)?;
     let found = match fs::read(&current) {
         // The tree does not exist yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        other => other.at(&current).map_err(StorageError::Log)?,
+        other => other.at(&current).map_err(StorageError::File)?,
     };
-    if !fits_version(path, &found).map_err(StorageError::Log)? {
+    if !fits_version(path, &found).map_err(StorageError::File)? {
         return Err(StorageError::damaged(current.display(), "it does not match the file that it names"));
     }
-    let entries = files::entries(&tables).map_err(StorageError::Log)?;
-    for table in entries.iter().filter(|entry| is_number(&entry.file_name())).map(|entry| entry.path()) {
-        if !has_contents(&table).at(&table).map_err(StorageError::Log)? {
+    for table in list(&tables).map_err(StorageError::File)? {
+        if !has_contents(&table).at(&table).map_err(StorageError::File)? {
             return Err(StorageError::damaged(table.display(), "its table of contents is too long"));
         }
     }
     Ok(())
+}
+
+/// Adds a file to an error of the engine in a directory: a table that may not be opened, or else the folder of the tables.
+pub(super) fn name_file(keys: &Path, error: io::Error) -> io::Error {
+    let (tables, is_denied) = (keys.join(TABLES), |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied);
+    let suspects = if is_denied(&error) { list(&tables).unwrap_or_default() } else { Vec::new() };
+    let denied = suspects.into_iter().find(|table| File::open(table).is_err_and(|error| is_denied(&error)));
+    files::named(&denied.unwrap_or(tables), error)
+}
+
+fn list(tables: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(files::entries(tables)?.iter().filter(|entry| is_number(&entry.file_name())).map(|entry| entry.path()).collect())
 }
 
 /// Whether a name is a number, as that of a table is.

@@ -21,7 +21,7 @@ use crate::storage::oplog::DurableCommit;
 use crate::storage::{StorageError, files};
 use crate::types::Value;
 
-const DIRECTORY: &str = "large";
+pub(super) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
 
 /// The large values of a commit, by their op and key.
@@ -65,11 +65,9 @@ impl ValueFiles {
     /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
     pub(super) fn open(keys: &Path) -> io::Result<Self> {
         let (directory, mut state) = (keys.join(DIRECTORY), ValueFileState::default());
-        if directory.try_exists()? {
-            for entry in fs::read_dir(&directory)? {
-                let file = entry?.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
-                state.files.extend(file.map(|file| (file, FileUsage::default())));
-            }
+        for entry in files::entries(&directory)? {
+            let file = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+            state.files.extend(file.map(|file| (file, FileUsage::default())));
         }
         Ok(Self { directory, state: state.into() })
     }
@@ -96,7 +94,7 @@ impl ValueFiles {
         if let Some((_, worked)) = last.filter(|(last, _)| *last == file) {
             return worked;
         }
-        let outcome = self.create_link(source, &self.path(file));
+        let outcome = self.create_link(source, &self.path(file)).map_err(|error| files::named(&self.path(file), error));
         if let (Err(error), None | Some((_, true))) = (&outcome, last) {
             tracing::warn!("can't make a hard link to the op log, so large values are written twice: {error}");
         }
@@ -140,7 +138,7 @@ impl ValueFiles {
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
                 "is missing"
             }
-            Err(error) => return Err(StorageError::Log(error)),
+            Err(error) => return Err(StorageError::File(files::named(&path, error))),
         };
         Err(StorageError::damaged(format!("key '{key}'"), format!("its value in {} {problem}", path.display())))
     }

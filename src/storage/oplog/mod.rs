@@ -145,7 +145,7 @@ impl OpLog {
             let mut walk = segment.walk(segment.start, *end);
             loop {
                 let offset = walk.offset();
-                match walk.step().map_err(StorageError::Log)? {
+                match walk.step().map_err(StorageError::File)? {
                     RecordStep::Record(_, LogRecord::Op { position, bytes, .. }) if position > after => {
                         to.op(position, bytes)?
                     }
@@ -235,7 +235,7 @@ impl OpLog {
 fn first_reading(part: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
     let mut walk = part.segment.walk(part.segment.start, part.end);
     loop {
-        match walk.step().map_err(StorageError::Log)? {
+        match walk.step().map_err(StorageError::File)? {
             RecordStep::Record(_, LogRecord::Commit(commit)) => return Ok(Some(commit.hlc)),
             RecordStep::Record(..) => {}
             RecordStep::End | RecordStep::Broken => return Ok(None),
@@ -296,7 +296,7 @@ impl Appender {
         }
         parts.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
-        self.write(&mut parts, start).at(&self.segment.path).map_err(StorageError::Log)?;
+        self.write(&mut parts, start).at(&self.segment.path).map_err(StorageError::File)?;
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
@@ -351,8 +351,8 @@ impl Appender {
     }
 
     fn begin_segment(&mut self, first: u64, base: Option<Base>) -> Result<(), StorageError> {
-        self.close().at(&self.segment.path).map_err(StorageError::Log)?;
-        let segment = Segment::create(&self.directory, first, base).map_err(StorageError::Log)?;
+        self.close().at(&self.segment.path).map_err(StorageError::File)?;
+        let segment = Segment::create(&self.directory, first, base).map_err(StorageError::File)?;
         (self.end, self.preallocated) = (segment.start, segment.start);
         self.segment = Arc::new(segment);
         Ok(())

@@ -261,7 +261,7 @@ impl LogScan<'_> {
                 log.note_damage(&segment);
                 Err(broken(&segment, offset))
             }
-            Err(error) => Err(StorageError::Log(error)),
+            Err(error) => Err(StorageError::File(error)),
         }
     }
 }

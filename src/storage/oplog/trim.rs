@@ -27,7 +27,7 @@ impl OpLog {
         let sections = self.read_committed().sections();
         for (_, segments) in sections.into_iter().take_while(|(section, _)| section.last <= through) {
             for segment in &segments {
-                segment.delete().map_err(StorageError::Log)?;
+                segment.delete().map_err(StorageError::File)?;
             }
             let mut committed = self.committed.write().unwrap_or_else(PoisonError::into_inner);
             let Committed { segments: left, index, .. } = &mut *committed;

@@ -10,6 +10,7 @@ use super::disk::Disk;
 use crate::operations::commands::Run;
 use crate::support::namespace::enter_mounts;
 use crate::support::process::{Launch, causeway};
+use crate::support::until;
 
 const NOBODY: u32 = 65_534;
 
@@ -110,7 +111,23 @@ async fn a_file_of_another_user_is_named_with_the_remedy() {
         assert!(line.is_some_and(|line| line.contains("let user 0") && !line.contains("damaged")), "{path:?}: {log}");
         give(path, 0);
     }
-    launch.start_ready().await;
+
+    // A running node names them, too.
+    let node = launch.start_ready().await;
+    let is_named = |path: &Path, text: &str| {
+        text.contains(&format!("{}: Permission denied (os error 13); let user 0", path.display()))
+    };
+    node.api.set("2", &large(2)).await;
+    let value_file = disk.paths().into_iter().find(|path| is_value_file(path)).unwrap();
+    give(&value_file, NOBODY);
+    let answer = node.api.get("/keys/2").await.json().to_string() + &node.log();
+    assert!(is_named(&value_file, &answer), "{answer}");
+    let tables = paths.iter().find(|path| path.ends_with("tables")).unwrap();
+    give(tables, NOBODY);
+    for _ in 0..5 {
+        node.api.set("fills the write buffer", &"v".repeat(7 << 20)).await;
+    }
+    until(async || is_named(tables, &node.log_of_this_start()).then_some(()), async || node.log()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
