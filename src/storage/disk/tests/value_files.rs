@@ -54,6 +54,10 @@ impl LargeStore {
         }
     }
 
+    fn has_sparse_files(&self) -> bool {
+        !keys(&self.store).engine().sparse_files(self.store.log_start()).is_empty()
+    }
+
     fn files(&self) -> Vec<PathBuf> {
         names(&path(&self.directory).join("store/keys/large"))
     }
@@ -66,7 +70,7 @@ fn large_values_are_stored_once_and_outlive_the_log() {
         subject.trim(trims);
         assert!(subject.store.disk_bytes().unwrap() < 48 * VALUE_BYTES as u64);
     }
-    assert_eq!((subject.store.log_start(), subject.store.has_garbage()), (40, false));
+    assert_eq!((subject.store.log_start(), subject.has_sparse_files()), (40, false));
     let mut subject = subject.copied();
     subject.write(41, Some(&large(41)));
     subject.trim(5);
@@ -83,7 +87,7 @@ fn a_mostly_unused_file_is_deleted_after_its_last_reader() {
     assert_eq!((subject.files().len(), subject.store.has_garbage()), (3, true));
     drop(before);
     subject.trim(1);
-    assert_eq!((subject.files().len(), subject.store.has_garbage()), (2, false));
+    assert_eq!((subject.files().len(), subject.has_sparse_files()), (2, false));
     let subject = subject.copied();
     assert!([3, 5, 6, 7, 8].into_iter().all(|key| subject.holds(key)));
 }
