@@ -5,16 +5,6 @@ use crate::causality::Origin;
 
 const OWN: Origin = Origin { node: NodeId(0), incarnation: crate::causality::Incarnation(7) };
 
-/// Each write is flushed at once, and each commit has its own log file.
-const IN_CHUNKS: DiskOptions = DiskOptions {
-    cache_bytes: 1 << 20,
-    hot_bytes: 1 << 20,
-    collection_bytes: 1 << 20,
-    write_buffer_bytes: 1,
-    tail_bytes: 0,
-    segment_bytes: 1,
-};
-
 fn open_in_chunks(directory: &OnDisk) -> Result<(DiskStorage, Recovered), OpenError> {
     DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS)
 }

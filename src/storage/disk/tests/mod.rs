@@ -28,6 +28,16 @@ use crate::format::frame;
 use crate::format::identity::{self, StoredIdentity};
 use crate::storage::conformance::{ALL, Log, OnDisk, identity, origin, range, values};
 
+/// Each write is flushed at once, and each commit has its own log file.
+const IN_CHUNKS: DiskOptions = DiskOptions {
+    cache_bytes: 1 << 20,
+    hot_bytes: 1 << 20,
+    collection_bytes: 1 << 20,
+    write_buffer_bytes: 1,
+    tail_bytes: 0,
+    segment_bytes: 1,
+};
+
 fn path(directory: &OnDisk) -> PathBuf {
     directory.0.path().join("data")
 }

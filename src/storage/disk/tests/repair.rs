@@ -8,15 +8,8 @@ use crate::types::{Address, Sibling};
 const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 const PEER: Origin = Origin { node: NodeId(1), incarnation: Incarnation(3) };
 
-/// Written data does not stay in memory, and each commit has its own log file.
-const IN_CHUNKS: DiskOptions = DiskOptions {
-    cache_bytes: 0,
-    hot_bytes: 0,
-    collection_bytes: 0,
-    write_buffer_bytes: 1,
-    tail_bytes: 0,
-    segment_bytes: 1,
-};
+/// Written data does not stay in memory.
+const UNCACHED: DiskOptions = DiskOptions { cache_bytes: 0, hot_bytes: 0, collection_bytes: 0, ..IN_CHUNKS };
 
 fn open_in_chunks(directory: &OnDisk, options: DiskOptions) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), options).unwrap()
@@ -70,7 +63,7 @@ fn expected(keys: &[&str]) -> Vec<(String, String)> {
 #[test]
 fn damaged_keys_are_repaired_from_peer_and_log() {
     let directory = OnDisk::new();
-    let (store, mut log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
+    let (store, mut log) = store(&directory, UNCACHED, &["first key", "second key", "third key"]);
     assert_eq!(store.damage(), Damage::default());
     flip_in_files(&path(&directory).join("store/keys"), "second key");
     assert!(matches!(store.snapshot().unwrap().siblings("second key"), Err(StorageError::Damaged { .. })));
@@ -92,13 +85,13 @@ fn damaged_keys_are_repaired_from_peer_and_log() {
     assert_eq!(held(&store), all);
     assert_eq!((store.damage().keys, store.damage().log), (false, false));
     drop(store);
-    assert_eq!(held(&open_in_chunks(&directory, IN_CHUNKS).0), all);
+    assert_eq!(held(&open_in_chunks(&directory, UNCACHED).0), all);
 }
 
 #[test]
 fn repair_is_refused_if_it_would_lose_ops() {
     let directory = OnDisk::new();
-    let (store, log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
+    let (store, log) = store(&directory, UNCACHED, &["first key", "second key", "third key"]);
     store.trim(2).unwrap();
     let (state, _) = peer(&["first key"]);
     let refused = store.begin_state_transfer(state, MergeBase::Log).map(drop);
@@ -123,7 +116,7 @@ fn repair_is_refused_if_it_would_lose_ops() {
 fn damaged_log_is_dropped_and_keys_remain() {
     for (segment_bytes, damaged, left) in [(1, "second key", 1), (1, "third key", 0), (1 << 20, "second key", 0)] {
         let directory = OnDisk::new();
-        let options = DiskOptions { segment_bytes, ..IN_CHUNKS };
+        let options = DiskOptions { segment_bytes, ..UNCACHED };
         let (store, mut log) = store(&directory, options, &["first key", "second key", "third key"]);
         assert_eq!(store.drop_damaged_log().unwrap(), VersionVector::new(), "it is whole");
         let _hold = store.hold_log();
@@ -172,7 +165,7 @@ fn check_shown(store: &DiskStorage, expected: &[&str]) {
 #[ignore = "takes long"]
 fn any_bit_flip_is_detected_or_harmless() {
     let directory = OnDisk::new();
-    let (store, mut log) = store(&directory, IN_CHUNKS, &["first key", "second key", "third key"]);
+    let (store, mut log) = store(&directory, UNCACHED, &["first key", "second key", "third key"]);
     log.write(&store, OWN.dot(4), &[("last", Some("last"))]);
     keys(&store).engine().compactor.wait_for_flush().unwrap();
     drop(store);
@@ -185,7 +178,7 @@ fn any_bit_flip_is_detected_or_harmless() {
             let mut bytes = bytes.clone();
             bytes[at] ^= 1 << (at % 8);
             fs::write(scratch.join(file.strip_prefix(path(&directory)).unwrap()), bytes).unwrap();
-            match DiskStorage::open_with(&scratch, &identity(), IN_CHUNKS) {
+            match DiskStorage::open_with(&scratch, &identity(), UNCACHED) {
                 Ok((store, _)) => {
                     opened += 1;
                     check_shown(&store, &["first key", "second key", "third key"]);

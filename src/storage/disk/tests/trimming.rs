@@ -5,15 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::*;
 use crate::causality::VersionVector;
 
-const IN_CHUNKS: DiskOptions = DiskOptions {
-    cache_bytes: 1 << 20,
-    hot_bytes: 1 << 20,
-    collection_bytes: 1 << 20,
-    write_buffer_bytes: 1,
-    tail_bytes: 0,
-    segment_bytes: 1,
-};
-
 fn open_in_chunks(directory: &OnDisk) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS).unwrap()
 }
