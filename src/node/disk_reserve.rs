@@ -189,7 +189,7 @@ mod tests {
         let mut checks = (1..).map(|check| check * 1_000_000_000);
         let mut shortage_at = |bytes| {
             free.store(bytes, Ordering::Relaxed);
-            reserve.check(checks.next().unwrap());
+            reserve.check(checks.next().expect("the range has no end"));
             reserve.shortage()
         };
         assert_eq!(shortage_at(110), DiskShortage::Nothing);
