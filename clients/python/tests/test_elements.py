@@ -57,6 +57,6 @@ def test_members_of_several_pages_are_listed(shared: Cluster, client: Client, ke
 def test_watch_does_not_take_a_large_set_for_a_delete(shared: Cluster, client: Client, key: str) -> None:
     with client.watch(key=key) as watch:
         assert next(watch).kind == "start"
-        redis(shared, "SADD", key, b"a" * 600_000, b"b" * 600_000)
+        redis(shared, "SADD", key, b"a" * 5_000_000, b"b" * 5_000_000)
         (entry,) = next(watch).entries
     assert (entry.set, entry.too_large, entry.deleted, entry.data) == (True, True, False, b"")

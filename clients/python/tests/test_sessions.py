@@ -247,7 +247,7 @@ def test_async_client_supports_session_calls(shared: Cluster, key: str) -> None:
             assert [siblings.key async for siblings in client.session().conflicts(key)] == [key]
             assert await client.session().resolve(key, joined) == "0+1"
             assert [name async for name in client.session().keys(key)] == [key, f"{key}/2"]
-            for size in (2, 16):
+            for size in (9, 17):
                 with pytest.raises(TooLarge):
                     await session.set({key: "x" * (size << 20)})
 

@@ -45,7 +45,7 @@ fn expect_bytes(client: &mut Client, commands: &str, expected: &str) {
     assert!(replies == expected.as_bytes(), "{commands:.40}: {:.200}", String::from_utf8_lossy(&replies));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn a_command_or_a_transaction_takes_100_000_keys() {
     let (cluster, ports) = cluster(&[]).await;
@@ -64,7 +64,7 @@ async fn a_command_or_a_transaction_takes_100_000_keys() {
     client.expect_error(&format!("DEL k{}", each("", "")), "CAUSEWAY_MAX_ENTRIES");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "a flood"]
 async fn a_flood_of_the_largest_values_fits_the_memory_of_a_container() {
     const CLIENTS: usize = 40;
