@@ -22,8 +22,10 @@ pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 const MAX_REWRITE_INPUT_BYTES: u64 = 256 << 20;
 const MAX_REWRITE_OUTPUT_BYTES: u64 = 48 << 20;
 
-/// Rewrites pause while readers keep so many old lists of tables, as a backup does: they would only take more space.
+/// A rewrite frees its tables only when readers let go of them: after a second, or after a backup. Rewrites go on meanwhile
+/// until readers hold so many old lists of tables, or so little space is left.
 const MAX_HELD_VERSIONS: usize = 32;
+const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
 
 /// How much garbage is worth the work.
 #[derive(Clone, Copy)]
@@ -49,14 +51,14 @@ pub(super) struct DiskRoom {
     pub(super) free: u64,
     /// Whether the node refuses writes for lack of space.
     pub(super) is_low: bool,
-    /// Whether a leveled compaction waits for space.
-    pub(super) is_awaited: bool,
+    /// Whether level 0 must not grow faster than the free space, because its compaction waits for that.
+    pub(super) is_level_0_full: bool,
 }
 
 impl DiskRoom {
-    /// Leaves as much again to writers, and for errors of the survey.
+    /// Leaves a margin for errors of the survey, and for writers. On a low disk, these add little.
     pub(super) fn fits(self, bytes: u64) -> bool {
-        2 * bytes <= self.free
+        bytes + if self.is_low { bytes / 2 } else { bytes } <= self.free
     }
 }
 
@@ -89,7 +91,7 @@ impl Cleaner {
         self.usage = self.survey.usage(runs.all());
         let (usage, buffered) = (self.usage, self.survey.replaced_by(buffers));
         let threshold = if room.is_low { LOW_DISK } else { USUAL };
-        if !room.is_low && !room.is_awaited && !threshold.is_reached(usage.garbage() + buffered, usage.all) {
+        if !room.is_low && !room.is_level_0_full && !threshold.is_reached(usage.garbage() + buffered, usage.all) {
             self.due_since = None;
             return Ok(None);
         }
@@ -97,12 +99,13 @@ impl Cleaner {
             return Ok(None);
         }
         let held_versions = tree.version_free_list_len();
+        let may_hold_more = held_versions < MAX_HELD_VERSIONS && room.free >= MIN_FREE_BYTES_WHILE_HELD;
         let can_compact_all = threshold.is_reached(usage.garbage(), usage.all) && room.fits(usage.live());
         let is_small = can_compact_all && usage.all <= MAX_FULL_COMPACTION_BYTES;
-        // A rewritten table goes to level 0, whose compaction then needs more space. That must not outgrow what is freed.
-        let for_table = if room.is_awaited { GarbageThreshold { one_in: 2, ..threshold } } else { threshold };
-        Ok(match self.best_range(&runs, for_table.one_in, room).filter(|_| !is_small) {
-            Some(range) => (held_versions < MAX_HELD_VERSIONS).then_some(CleaningStep::Rewrite(range)),
+        // A rewritten table goes to level 0.
+        let one_in = if room.is_level_0_full { 2 } else { threshold.one_in };
+        Ok(match self.best_range(&runs, one_in, room).filter(|_| !is_small) {
+            Some(range) => (held_versions == 0 || may_hold_more).then_some(CleaningStep::Rewrite(range)),
             // The engine would keep the garbage that a reader of older tables sees.
             None if can_compact_all => (held_versions == 0).then_some(CleaningStep::CompactAll),
             None => (buffered > 0 && usage.garbage() + buffered >= threshold.bytes).then_some(CleaningStep::Flush),

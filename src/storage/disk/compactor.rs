@@ -47,8 +47,12 @@ const RECORDS_PER_TOMBSTONE: u64 = 16;
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
 
-/// A leveled compaction leaves so much space to flushes and commits, or as much as it takes itself.
-const MARGIN_BYTES: u64 = 64 << 20;
+/// A leveled compaction leaves so much space to flushes and commits, or half of what it takes itself.
+const MARGIN_BYTES: u64 = 128 << 20;
+/// With less free space, compactions are kept smaller.
+const AMPLE_BYTES: u64 = 2 << 30;
+/// With less free space, the compactor pauses after each compaction, so that readers let go of the replaced tables.
+const TIGHT_BYTES: u64 = 1 << 30;
 
 /// Readers let go of old tables, and other programs free space, without telling the compactor.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -154,10 +158,12 @@ impl Compactor {
         self.shared.lock().is_low_on_space = is_low;
     }
 
-    /// Returns the free bytes of the disk if it is low on space.
-    pub(super) fn free_bytes_if_low(&self) -> Option<u64> {
+    /// Returns how many bytes may be copied to the tables in order to free a few.
+    pub(super) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.lock().is_low_on_space;
-        is_low.then(|| self.shared.free_bytes())
+        let room = is_low.then(|| self.shared.room()).filter(|room| !room.is_level_0_full);
+        // The next copy begins before the last one has freed anything.
+        room.map_or(0, |room| room.free / 4)
     }
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be.
@@ -255,8 +261,9 @@ impl CompactorShared {
                 }
             });
             // The engine does not say whether it compacted anything.
-            let (version, mut state) = (self.tree.current_version().id(), self.lock());
-            state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version;
+            let (version, is_tight) = (self.tree.current_version().id(), self.free_bytes() < TIGHT_BYTES);
+            let mut state = self.lock();
+            state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version && !is_tight;
             self.changed.notify_all();
         }
     }
@@ -266,19 +273,17 @@ impl CompactorShared {
         let Self { tree, versions, .. } = self;
         // By itself, the engine deletes replaced tables only at its next flush or compaction.
         tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
-        let leveled = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
-        let (needed, free) = (self.space_for(&leveled), self.free_bytes());
-        let is_awaited = needed.is_some_and(|bytes| bytes + bytes.min(MARGIN_BYTES) > free);
-        let mut state = self.lock();
-        if is_awaited && !state.awaits_space {
+        let free = self.free_bytes();
+        let leveled = leveled(free);
+        let needed = self.space_for(&leveled);
+        let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) > free);
+        if !std::mem::replace(&mut self.lock().awaits_space, is_awaited) && is_awaited {
             tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
         }
-        state.awaits_space = is_awaited;
-        let room = DiskRoom { free, is_low: state.is_low_on_space, is_awaited };
-        drop(state);
         if needed.is_some() && !is_awaited {
             return tree.compact(Arc::new(leveled), versions.oldest_needed());
         }
+        let room = self.room();
         let step = cleaner.plan(tree, &versions.buffers(), room)?;
         self.lock().wants_flush = step == Some(CleaningStep::Flush);
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(cleaner.usage.live());
@@ -303,6 +308,13 @@ impl CompactorShared {
                 Some(merged.map(|table| table.metadata.file_size).sum())
             }
         }
+    }
+
+    fn room(&self) -> DiskRoom {
+        let CompactorState { is_low_on_space, awaits_space, .. } = *self.lock();
+        // Even all tables of a small tree are few enough for level 0.
+        let is_level_0_full = awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES;
+        DiskRoom { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
     /// If the disk does not answer, a write will show what is wrong.
@@ -356,5 +368,16 @@ impl CompactorShared {
     fn lock(&self) -> MutexGuard<'_, CompactorState> {
         // A panic can't leave the state inconsistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the strategy for a disk with so many free bytes. A compaction of level 0 may rewrite 1 GiB, which the default disk
+/// reserve could not hold. So on a disk that fills up, the first two levels have half their size, and the others keep theirs.
+fn leveled(free: u64) -> Leveled {
+    let leveled = Leveled::default().with_table_target_size(TABLE_BYTES);
+    if free >= AMPLE_BYTES {
+        leveled.with_l0_threshold(L0_TABLES)
+    } else {
+        leveled.with_l0_threshold(L0_TABLES / 2).with_level_ratio_policy(vec![20.0, 10.0])
     }
 }

@@ -187,8 +187,7 @@ impl Engine {
 
     /// Returns the value files that are worth freeing, with a log that starts after `log_start`.
     pub(super) fn sparse_files(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
-        // The values are copied before their file goes, and the next file is begun meanwhile.
-        self.files.sparse(log_start, self.compactor.free_bytes_if_low().map_or(0, |free| free / 4))
+        self.files.sparse(log_start, self.compactor.spare_bytes())
     }
 
     /// Returns the bytes of the tables, of the write buffers and of the values in value files.

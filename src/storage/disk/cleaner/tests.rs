@@ -46,7 +46,7 @@ impl CheckedTree {
     /// Returns the plan for a low disk with so much free space, once no reader has old tables.
     fn plan(&mut self, free: u64) -> Option<CleaningStep> {
         self.tree.get_version_history_lock().maintenance(&self.tree.tree_config().path, SeqNo::MAX).unwrap();
-        self.cleaner.plan(&self.tree, &[], DiskRoom { free, is_low: true, is_awaited: false }).unwrap()
+        self.cleaner.plan(&self.tree, &[], DiskRoom { free, is_low: true, is_level_0_full: false }).unwrap()
     }
 
     fn check(&self) {

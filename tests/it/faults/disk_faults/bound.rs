@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::cluster::expiry::clocks::Clocks;
 use crate::operations::commands::Run;
 use crate::redis::client::Client;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster};
+use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
 use crate::support::api::Api;
 use crate::support::process::causeway;
 use crate::support::until_within;
 
 const MIB: u64 = 1 << 20;
-/// What a key counts besides its name and value.
-const KEY_BYTES: u64 = 100;
+/// What a value counts besides its size, with a key of 8 bytes.
+const KEY_BYTES: u64 = 100 + 3 * 8;
 const SLACK_BYTES: u64 = 64 * MIB;
 /// The log of a node whose peers have all writes.
 const MAX_LOG_BYTES: u64 = 256 * MIB;
@@ -39,10 +40,10 @@ async fn disk_bytes(api: &Api) -> u64 {
 /// Waits until the node keeps the bound for so many keys, with a log of at most `log_bytes`.
 async fn until_bounded(api: &Api, keys: u64, value_bytes: u64, log_bytes: u64) {
     let (before, began) = (disk_bytes(api).await, Instant::now());
-    let bound = 2 * keys * (KEY_BYTES + 8 + value_bytes) + SLACK_BYTES + log_bytes;
+    let bound = 2 * keys * (KEY_BYTES + value_bytes) + SLACK_BYTES + log_bytes;
     let is_bounded = async || Some(disk_bytes(api).await).filter(|bytes| *bytes <= bound);
     let describe = async || format!("{} MiB on disk, not {}", disk_bytes(api).await / MIB, bound / MIB);
-    let after = until_within(Duration::from_secs(60 + 60 * (before >> 30)), is_bounded, describe).await;
+    let after = until_within(Duration::from_secs(60 + 120 * before / (1 << 30)), is_bounded, describe).await;
     let [before, after, bound] = [before, after, bound].map(|bytes| bytes / MIB);
     println!("{keys} keys: from {before} to {after} MiB (bound: {bound}) in {:.0?}", began.elapsed());
 }
@@ -85,6 +86,20 @@ async fn space_comes_back_however_the_values_came() {
 #[ignore = "writes 1 GB"]
 async fn space_comes_back_while_another_client_writes() {
     write_and_delete(30_000, &[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())], SHORT_LOG_BYTES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn log_is_empty_ten_minutes_after_the_last_write() {
+    let clocks = Clocks::new();
+    let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
+    let mut client = Client::connect(ports[0]);
+    write(&mut client, 8, MIB);
+    client.call("FLUSHALL; WAIT 2 0");
+    clocks.set_all(600);
+    for node in &cluster.nodes {
+        node.api.until_metric("causeway_disk_bytes", |bytes| bytes <= 2.0 * MIB as f64).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
