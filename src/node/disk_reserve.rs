@@ -8,8 +8,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use crate::replica::DiskShortage;
-use crate::types::{Change, Key};
+use crate::replica::{DiskShortage, Write};
 
 /// The most that deletes leave to flushes and compactions.
 const MAX_LAST_PART_BYTES: u64 = 256 << 20;
@@ -40,8 +39,8 @@ pub(super) enum Spender {
 }
 
 impl Spender {
-    pub(super) fn of_changes(changes: &[(Key, Change)]) -> Self {
-        if changes.iter().all(|(_, change)| change.only_removes()) { Self::Delete } else { Self::ClientWrite }
+    pub(super) fn of_write(write: &Write) -> Self {
+        if write.only_removes() { Self::Delete } else { Self::ClientWrite }
     }
 
     fn must_leave(self, reserve: u64) -> u64 {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{NodeHandle, SubmitError};
 use crate::causality::WallMs;
-use crate::replica::{MonoMs, Replaces, Write, WriteError};
+use crate::replica::{MonoMs, Write, WriteError};
 use crate::storage::Storage;
 use crate::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
@@ -95,7 +95,7 @@ impl NodeHandle {
             let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
             let Ok(Ok((continued, entries))) = found else { return false };
             search = continued;
-            match self.write(Write { entries, replaces: Replaces::Held, trace: None, once: None }).await {
+            match self.write(Write::new(entries)).await {
                 Ok(_) => has_removed = true,
                 Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
                 // The search can't go on: it would end a clearing before all that it hides is removed.

@@ -1,5 +1,5 @@
 //! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
-//! `transaction` and `state_transfer` add the methods for their subjects.
+//! `messages`, `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
 use super::inbox::Inbox;
+use super::messages::SinkSlot;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::{TransferReceiver, Transfers};
@@ -22,7 +23,6 @@ use super::versions::OlderPeer;
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{AcceptedWrite, Input, LinkId, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError};
 use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
-use crate::types::{Change, Entry, Key};
 
 /// The members of the cluster by this node's configuration.
 #[derive(Clone, Debug)]
@@ -56,6 +56,7 @@ pub(super) struct HandleShared {
     pub(super) peers: PeerReports,
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
+    pub(super) sink: SinkSlot,
     pub(super) started: WallMs,
     /// The zero of the replica's monotonic time.
     pub(super) epoch: Instant,
@@ -120,11 +121,11 @@ impl NodeHandle {
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        self.wait_for_versions(&write.entries).await;
-        self.check_peers_can_read(&write.entries)?;
-        let bytes = size_of_changes(&write.entries);
+        self.wait_for_versions(&write).await;
+        self.check_peers_can_read(&write)?;
+        let bytes = write.size();
         let permit = self.reserve(bytes)?;
-        self.take_disk_space(bytes, Spender::of_changes(&write.entries))?;
+        self.take_disk_space(bytes, Spender::of_write(&write))?;
         let outcome = self.submit(bytes, permit, |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
@@ -145,8 +146,7 @@ impl NodeHandle {
 
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
-        let entries = push.ops.iter().flat_map(|op| &op.entries);
-        let bytes = entries.map(Entry::size).sum();
+        let bytes = push.ops.iter().map(|op| op.size()).sum();
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
@@ -216,8 +216,4 @@ impl NodeHandle {
     pub fn view(&self) -> Arc<View> {
         self.shared.view.borrow().clone()
     }
-}
-
-pub(super) fn size_of_changes(changes: &[(Key, Change)]) -> usize {
-    changes.iter().map(|(key, change)| key.len() + change.size()).sum()
 }

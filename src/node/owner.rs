@@ -12,6 +12,7 @@ use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
+use super::messages::SinkSlot;
 use super::observer::Observer;
 use super::replies::ReplyBatches;
 use super::state_transfer::TransferProgress;
@@ -22,7 +23,7 @@ use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
     DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    SendOrder, TICK_MS, View, Write,
+    SendOrder, TICK_MS, View, Visible, Write,
 };
 use crate::storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 
@@ -39,6 +40,7 @@ pub(super) struct Owner {
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
+    pub(super) sink: SinkSlot,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
 }
@@ -166,6 +168,7 @@ impl Owner {
                 self.waiting.staged = CommitBatch::default();
                 self.waiting.staged_own = None;
                 self.feed(Input::PersistFailed);
+                self.lose_messages();
             }
         }
     }
@@ -180,6 +183,7 @@ impl Owner {
                 self.note_damage();
                 self.disk_reserve.note_installed_state();
                 self.note_shortage();
+                self.lose_messages();
                 self.feed(Input::Installed(installed));
                 let took_ms = wall_now().0.saturating_sub(began.0);
                 tracing::info!(%peer, keys, bytes, took_ms, "a peer's state was merged into this node's");
@@ -338,7 +342,7 @@ impl Owner {
                 // orders.
                 let _ = self.orders[send.link.0].try_send(send);
             }
-            Effect::Visible(visible) => self.observer.visible(&visible),
+            Effect::Visible(visible) => self.visible(&visible),
             Effect::Acknowledged { peer, ops, by_state } => {
                 let latencies = self.history.acknowledged(peer, &ops, Instant::now(), wall_now());
                 self.observer.acknowledged(peer, &ops, by_state, &latencies);
@@ -346,6 +350,19 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
+        }
+    }
+
+    fn visible(&self, visible: &Visible) {
+        if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
+            sink.deliver(messages);
+        }
+        self.observer.visible(visible);
+    }
+
+    fn lose_messages(&self) {
+        if let Some(sink) = self.sink.get() {
+            sink.lose();
         }
     }
 

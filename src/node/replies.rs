@@ -57,33 +57,38 @@ impl<T: Send + 'static> ReplySender<T> {
         (Self { to, thread: THIS_THREAD.with_borrow(Clone::clone) }, answer)
     }
 
-    /// Sends the reply, or adds it to the batch of its thread.
+    /// Adds the reply to the batch of its thread.
     pub(super) fn give(self, answer: T, batches: &mut ReplyBatches) {
         let Self { to, thread } = self;
         // If the requester has gone, nobody needs the reply.
-        let deliver = move || drop(to.send(answer));
+        let deliver = Box::new(move || drop(to.send(answer)));
         match thread {
-            Some(thread) => batches.put(thread, Box::new(deliver)),
-            None => deliver(),
+            Some(thread) => batches.put(thread, deliver),
+            None => batches.single.push(deliver),
         }
     }
 }
 
-/// Replies that are not sent yet, in one batch per thread.
+/// Replies that are not sent yet, in one batch per thread. They leave after all other effects of an input.
 #[derive(Default)]
-pub(super) struct ReplyBatches(Vec<(BatchSender, Vec<ReplyCall>)>);
+pub(super) struct ReplyBatches {
+    batches: Vec<(BatchSender, Vec<ReplyCall>)>,
+    /// For threads that take no batches.
+    single: Vec<ReplyCall>,
+}
 
 impl ReplyBatches {
     fn put(&mut self, thread: BatchSender, reply: ReplyCall) {
-        match self.0.iter_mut().find(|(known, _)| known.same_channel(&thread)) {
+        match self.batches.iter_mut().find(|(known, _)| known.same_channel(&thread)) {
             Some((_, batch)) => batch.push(reply),
-            None => self.0.push((thread, vec![reply])),
+            None => self.batches.push((thread, vec![reply])),
         }
     }
 
     /// Sends each thread its batch.
     pub(super) fn send(&mut self) {
-        for (thread, batch) in self.0.drain(..) {
+        self.single.drain(..).for_each(|deliver| deliver());
+        for (thread, batch) in self.batches.drain(..) {
             if let Err(mpsc::error::SendError(batch)) = thread.send(batch) {
                 // The thread's delivery task has ended, but requests may still wait there.
                 batch.into_iter().for_each(|deliver| deliver());

@@ -15,6 +15,7 @@ use super::disk_reserve::DiskReserve;
 use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
 use super::history::History;
 use super::inbox::Inbox;
+use super::messages::SinkSlot;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
@@ -106,10 +107,11 @@ pub fn start(
         peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
         catch_up: CatchUpTracker::new(members.own, orders.len()),
         orders: order_senders,
+        sink: SinkSlot::default(),
         view: view_sender,
         waiting: InProgress::default(),
     };
-    let catch_up = owner.catch_up.subscribe();
+    let (catch_up, sink) = (owner.catch_up.subscribe(), owner.sink.clone());
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let handle = NodeHandle {
         shared: Arc::new(HandleShared {
@@ -126,6 +128,7 @@ pub fn start(
             transfers,
             transfer_receiver,
             peers,
+            sink,
             started: wall_now(),
             epoch,
             held_protocol: (crate::types::MinProtocol::V1 as u32).into(),

@@ -33,7 +33,7 @@ fn start_on(storage: Arc<Gated>, admission: AdmissionLimit) -> RunningNode {
 const ROOMY: AdmissionLimit = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
 
 fn write(key: &str, value: &str) -> Write {
-    Write { entries: vec![(key.into(), Some(value.into()).into())], replaces: Replaces::Held, trace: None, once: None }
+    Write::new(vec![(key.into(), Some(value.into()).into())])
 }
 
 async fn wait_until(condition: impl Fn() -> bool) {
@@ -94,7 +94,7 @@ async fn large_write_is_staged_during_a_commit() {
         let (handle, (staging, staged)) = (running.handle.clone(), tokio::sync::oneshot::channel());
         let decide = move |keys: &KeyReader<'_>| {
             staging.send(keys.staged_keys().count()).unwrap();
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(((), write(&before.to_string(), "v").entries))
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(((), write(&before.to_string(), "v")))
         };
         writes.push(tokio::spawn(async move { handle.transact(64 << 10, None, decide).await }));
         assert_eq!(staged.await.unwrap(), before);

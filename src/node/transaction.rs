@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 use super::admission::Permit;
 use super::command::Command;
 use super::disk_reserve::Spender;
-use super::handle::{NodeHandle, SubmitError, size_of_changes};
+use super::handle::{NodeHandle, SubmitError};
 use crate::causality::{Dot, WallMs};
-use crate::replica::{Replaces, StagedState, TraceContext, Write, WriteError};
+use crate::replica::{StagedState, TraceContext, Write, WriteError};
 use crate::storage::{CountedKeys, Snapshot, StorageError};
-use crate::types::{Change, Key, KeyStates};
+use crate::types::{Key, KeyStates};
 
 /// Runs on a writer thread, and returns the write to stage, if any.
 pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
@@ -56,14 +56,14 @@ impl NodeHandle {
         Ok(KeyReader { snapshot: counted.snapshot.clone(), staged: None, now, counted: Some(counted) })
     }
 
-    /// Runs `decide` and writes its changes as one op; all other writes wait meanwhile. `bytes` is their expected size:
+    /// Runs `decide` and makes its write, with `trace`, as one op; all other writes wait meanwhile. `bytes` is its expected size:
     /// the transaction waits for a permit of that size, and is [`Overloaded`](super::Overloaded) only if it needs more.
-    /// Returns once the op, and all that `decide` could read, is durable. Without changes, there is no op and no dot.
+    /// Returns once the op, and all that `decide` could read, is durable. An empty write has no op and no dot.
     pub async fn transact<T, E>(
         &self,
         bytes: usize,
         trace: Option<TraceContext>,
-        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, Vec<(Key, Change)>), E> + Send + 'static,
+        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, Write), E> + Send + 'static,
     ) -> Result<(T, Option<Dot>), E>
     where
         T: Send + 'static,
@@ -76,9 +76,9 @@ impl NodeHandle {
             let prepare = || -> Result<T, E> {
                 let (snapshot, now) = (node.snapshot()?, staged.cluster_time);
                 let reader = KeyReader { snapshot, staged: Some(staged), now, counted: None };
-                let (result, entries) = decide(&reader)?;
-                node.admit_changes(&entries, bytes, permit)?;
-                write = (!entries.is_empty()).then_some(Write { entries, replaces: Replaces::Held, trace, once: None });
+                let (result, decided) = decide(&reader)?;
+                node.admit(&decided, bytes, permit)?;
+                write = (!decided.is_empty()).then_some(Write { trace, ..decided });
                 Ok(result)
             };
             // If the requester has gone, nobody needs the result.
@@ -99,19 +99,14 @@ impl NodeHandle {
         Ok((result, Some(accepted.dot)))
     }
 
-    /// Checks changes whose permit was given for `expected` bytes. A short command may rewrite a large value.
-    fn admit_changes(
-        &self,
-        changes: &[(Key, Change)],
-        expected: usize,
-        permit: &mut Permit,
-    ) -> Result<(), SubmitError> {
-        self.check_peers_can_read(changes)?;
-        let bytes = size_of_changes(changes);
+    /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.
+    fn admit(&self, write: &Write, expected: usize, permit: &mut Permit) -> Result<(), SubmitError> {
+        self.check_peers_can_read(write)?;
+        let bytes = write.size();
         if bytes > expected {
             permit.grow(bytes - expected)?;
         }
-        Ok(self.take_disk_space(bytes, Spender::of_changes(changes))?)
+        Ok(self.take_disk_space(bytes, Spender::of_write(write))?)
     }
 
     async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 
 use super::NodeHandle;
 use crate::causality::NodeId;
-use crate::replica::{LinkView, View};
+use crate::replica::{LinkView, View, Write};
 use crate::storage::StoredVersions;
-use crate::types::{Change, Key, MinProtocol};
+use crate::types::MinProtocol;
 
 /// The newest protocol of release 0.1.0, which did not store the versions of its peers.
 const FIRST_RELEASE_PROTOCOL: u32 = 2;
@@ -25,7 +25,7 @@ type KnownVersions = BTreeMap<String, u32>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} need the new release on every node, but {} at {address} was last seen with an older one: upgrade it, or remove it",
-    if *needed > MinProtocol::V3 { "sets" } else { "binary values, expiry and counters" },
+    if *needed > MinProtocol::V3 { "sets and messages" } else { "binary values, expiry and counters" },
     node.map_or("the node".to_owned(), |node| format!("node {node}")),
 )]
 pub struct OlderPeer {
@@ -37,8 +37,8 @@ pub struct OlderPeer {
 impl NodeHandle {
     /// Right after the start, lets a write that needs a newer protocol wait until each peer of unknown version has
     /// answered or failed. So a new node in an older cluster learns that in time.
-    pub(super) async fn wait_for_versions(&self, changes: &[(Key, Change)]) {
-        let Some(left) = self.start_wait_left().filter(|_| needed_by(changes) > MinProtocol::V1) else { return };
+    pub(super) async fn wait_for_versions(&self, write: &Write) {
+        let Some(left) = self.start_wait_left().filter(|_| write.min_protocol() > MinProtocol::V1) else { return };
         let addresses = &self.members().addresses;
         let stored = known_at_start(self.shared.storage.versions(), addresses);
         let is_settled = |(address, link): (&String, &LinkView)| {
@@ -49,8 +49,8 @@ impl NodeHandle {
 
     /// Checks that no peer is known to be too old for the op. Once this node holds an op of a version, refusing others
     /// would help no peer.
-    pub(super) fn check_peers_can_read(&self, changes: &[(Key, Change)]) -> Result<(), OlderPeer> {
-        let needed = needed_by(changes);
+    pub(super) fn check_peers_can_read(&self, write: &Write) -> Result<(), OlderPeer> {
+        let needed = write.min_protocol();
         if needed as u32 <= self.shared.held_protocol.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -61,10 +61,6 @@ impl NodeHandle {
         }
         check(needed, stored, &self.members().addresses, &self.view().links)
     }
-}
-
-fn needed_by(changes: &[(Key, Change)]) -> MinProtocol {
-    changes.iter().map(|(_, change)| change.min_protocol()).max().unwrap_or_default()
 }
 
 fn check(

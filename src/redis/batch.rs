@@ -17,8 +17,8 @@ use super::stats::BatchStats;
 use super::{RedisLimits, ServerState};
 use crate::causality::Dot;
 use crate::node::KeyReader;
-use crate::replica::TraceContext;
-use crate::types::{Change, Key, KeyStates, Keyspace, KeyspaceLimits};
+use crate::replica::{TraceContext, Write};
+use crate::types::{KeyStates, Keyspace, KeyspaceLimits};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);
@@ -89,16 +89,16 @@ impl CommandBatch {
     fn read(self) -> Result<BatchOutcome> {
         let node = &self.server.node;
         let reader = if self.counts_keys() { node.counted_reader()? } else { node.reader()? };
-        let (outcome, changes) = self.run(&reader)?;
-        // Nothing would write these changes, so they must not be acknowledged.
-        if changes.is_empty() { Ok(outcome) } else { Err(bug()) }
+        let (outcome, write) = self.run(&reader)?;
+        // Nothing would make this write, so it must not be acknowledged.
+        if write.is_empty() { Ok(outcome) } else { Err(bug()) }
     }
 
-    fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
+    fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Write)> {
         reader.with_records(|records| self.run_on(reader, records))
     }
 
-    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchOutcome, Vec<(Key, Change)>)> {
+    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchOutcome, Write)> {
         let Self { server, steps, range, session, reply_memory: memory } = self;
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
@@ -107,9 +107,10 @@ impl CommandBatch {
         let mut runner = StepRunner { server: &server, session, keys, reader, replies, memory, stats };
         // On a writer thread, a panic would end the node.
         let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
-        let StepRunner { session, keys, replies, memory, stats, .. } = runner;
+        let StepRunner { session, mut keys, replies, memory, stats, .. } = runner;
         stats.finish();
-        Ok((BatchOutcome { finished, replies, session, dot: None, _memory: memory }, keys.into_changes()?))
+        let write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
+        Ok((BatchOutcome { finished, replies, session, dot: None, _memory: memory }, write))
     }
 }
 

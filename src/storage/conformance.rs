@@ -101,7 +101,7 @@ impl Log {
         self.states.extend(states.iter().map(|state| (state.key.clone(), state.siblings.clone())));
         self.ancestry.insert(dot.origin, &parents);
         self.ancestry.advance(&mut self.checkpoint.vector, dot);
-        let op = Op { dot, parents, deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
+        let op = Op { parents, ..Op::new(dot, hlc, entries) };
         Append { position, op: Arc::new(op), states }
     }
 

@@ -5,8 +5,8 @@ use std::hint::black_box;
 
 use causeway::causality::{Dot, NodeId, WallMs};
 use causeway::replica::{
-    Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replaces, Replica, ReplicaOptions,
-    RequestId, Seed, Statement, Write,
+    Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replica, ReplicaOptions, RequestId,
+    Seed, Statement, Write,
 };
 use causeway::types::{ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
@@ -120,7 +120,7 @@ impl Node {
 
 fn write_of(number: u64) -> Write {
     let entries = vec![(format!("key-{:08}", number % KEYS).into(), Some("v".repeat(32).into()).into())];
-    Write { entries, replaces: Replaces::Held, trace: None, once: None }
+    Write::new(entries)
 }
 
 /// A write and its commit.

@@ -135,7 +135,7 @@ impl Node {
     fn write(&mut self, replaces: Replaces, value: Option<&str>, key: Option<&u8>) {
         let entries = vec![("k".into(), value.map(Into::into).into())];
         let once = key.map(|key| IdempotentRequest { key: key.to_string().into(), context: CausalContext::default() });
-        let write = Write { entries, replaces, trace: None, once };
+        let write = Write { replaces, once, ..Write::new(entries) };
         self.handle(Input::Write { request: RequestId(0), write });
     }
 

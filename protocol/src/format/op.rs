@@ -1,7 +1,7 @@
 //! The format of ops. An op has exactly one encoding: on the wire, on disk, and on every node. So the checksum that its
 //! first node computed protects it wherever it goes.
 
-use minicbor::bytes::ByteArray;
+use minicbor::bytes::{ByteArray, ByteSlice};
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
@@ -9,10 +9,10 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::value::Wide;
 use super::{FormatError, ancestry, dto, frame};
-use crate::causality::{Dot, Hlc};
-use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, RequestRecord, TraceContext};
+use crate::causality::{Dot, Hlc, WallMs};
+use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
-use crate::types::{ElementEntry, Entry, Expiry, Meta, MinProtocol, Name, Value};
+use crate::types::{ElementEntry, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
@@ -50,6 +50,8 @@ struct OpDto<'a> {
     idempotency_key: Option<&'a str>,
     #[n(7)]
     request: Option<(Wide, Vec<Wide>)>,
+    #[b(8)]
+    publication: Option<(u64, List<'a, Message>)>,
 }
 
 #[derive(Decode)]
@@ -117,6 +119,19 @@ impl<'b, C> Decode<'b, C> for ElementEntry {
     }
 }
 
+impl<C> Encode<C> for Message {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        to.array(3)?.bytes(&self.channel)?.bytes(&self.payload)?.bool(self.is_sharded)?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Message {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (channel, payload, is_sharded): (&ByteSlice, &ByteSlice, _) = from.decode_with(context)?;
+        Ok(Self { channel: channel[..].into(), payload: payload[..].into(), is_sharded })
+    }
+}
+
 impl<'a> From<&'a Op> for OpDto<'a> {
     fn from(op: &'a Op) -> Self {
         let trace = op.trace.map(|trace| TraceDto {
@@ -135,6 +150,7 @@ impl<'a> From<&'a Op> for OpDto<'a> {
             request: op.request.as_deref().map(|RequestRecord { hash, sums }| {
                 (hash.to_be_bytes().into(), sums.iter().map(|sum| sum.to_be_bytes().into()).collect())
             }),
+            publication: op.publication.as_deref().map(|Publication { at, messages }| (at.0, List::Borrowed(messages))),
         }
     }
 }
@@ -158,6 +174,9 @@ impl From<OpDto<'_>> for Op {
                 let sums = sums.into_iter().map(|sum| i128::from_be_bytes(sum.into())).collect();
                 Box::new(RequestRecord { hash: u128::from_be_bytes(hash.into()), sums })
             }),
+            publication: dto
+                .publication
+                .map(|(at, messages)| Box::new(Publication { at: WallMs(at), messages: messages.into_vec() })),
         }
     }
 }
@@ -167,14 +186,14 @@ pub fn encode(op: &Op) -> Vec<u8> {
     const ENTRY_BYTES: usize = 32;
     /// The usual capacity of a frame has this much room for entries.
     const USUAL_BYTES: usize = 128;
-    let bytes = op.entries.iter().map(|entry| ENTRY_BYTES + entry.size());
-    dto::seal_with_room(version_of(op), bytes.sum::<usize>().saturating_sub(USUAL_BYTES), &OpDto::from(op))
+    let bytes = op.entries.len() * ENTRY_BYTES + op.size();
+    dto::seal_with_room(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
 /// Returns for each entry where its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary value
 /// ends with the value's own bytes.
 pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
-    let through_entries = OpDto { trace: None, idempotency_key: None, request: None, ..op.into() };
+    let through_entries = OpDto { trace: None, idempotency_key: None, request: None, publication: None, ..op.into() };
     let mut next =
         size_of_val(&VERSION) + dto::length(through_entries) - op.entries.iter().map(dto::length).sum::<usize>();
     op.entries.iter().map(move |entry| {
@@ -266,11 +285,17 @@ fn problem(op: &Op) -> Option<&'static str> {
     if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
         return Some("its record of the request does not match its entries");
     }
+    if op.publication.is_some() && op.messages().is_empty() {
+        return Some("its list of messages is empty");
+    }
+    if op.publication.is_some() && op.idempotency_key.is_some() {
+        return Some("it has messages and an idempotency key");
+    }
     entries_problem(op)
 }
 
 fn entries_problem(op: &Op) -> Option<&'static str> {
-    if op.entries.is_empty() {
+    if op.entries.is_empty() && op.publication.is_none() {
         return Some("it writes nothing");
     }
     for entry in &op.entries {

@@ -33,6 +33,12 @@ impl ClusterTime {
     pub fn at(self, mono: MonoMs) -> WallMs {
         WallMs(mono.0.saturating_add_signed(self.offset_ms))
     }
+
+    /// Whether cluster time follows this node's own clock, although the peers that it has heard disagree with that clock.
+    pub(super) fn is_disputed(self) -> bool {
+        // The median of two clocks is halfway between them.
+        !self.is_agreed && self.own_skew_ms.unsigned_abs() > CLOCK_AGREEMENT_MS / 2
+    }
 }
 
 /// The members' wall clocks, each as its offset from this process's monotonic clock.

@@ -78,7 +78,7 @@ impl DeliveryBuffer {
 
     /// Keeps a new op until `missing` is staged.
     pub(super) fn insert(&mut self, received: ReceivedOp, missing: Dot) -> Result<(), BufferFull> {
-        let has_room = self.waiting.len() < self.max_ops && self.bytes + size(&received.op) <= self.max_bytes;
+        let has_room = self.waiting.len() < self.max_ops && self.bytes + received.op.size() <= self.max_bytes;
         self.refused = (self.refused || !has_room) && self.is_over_half_full();
         if !has_room {
             return Err(BufferFull);
@@ -89,7 +89,7 @@ impl DeliveryBuffer {
 
     /// Keeps an op that was taken out until `missing` is staged. There is room for it.
     pub(super) fn put_back(&mut self, received: ReceivedOp, missing: Dot) {
-        self.bytes += size(&received.op);
+        self.bytes += received.op.size();
         self.blocked.entry(missing).or_default().push(received.op.dot);
         self.waiting.insert(received.op.dot, (received, missing));
     }
@@ -100,7 +100,7 @@ impl DeliveryBuffer {
         dots.sort();
         let taken: Vec<ReceivedOp> =
             dots.iter().filter_map(|dot| self.waiting.remove(dot)).map(|(received, _)| received).collect();
-        self.bytes -= taken.iter().map(|received| size(&received.op)).sum::<usize>();
+        self.bytes -= taken.iter().map(|received| received.op.size()).sum::<usize>();
         taken
     }
 
@@ -118,10 +118,6 @@ impl DeliveryBuffer {
     pub(super) fn clear(&mut self) {
         *self = Self::new(self.max_ops, self.max_bytes);
     }
-}
-
-fn size(op: &Op) -> usize {
-    op.entries.iter().map(|entry| entry.size()).sum()
 }
 
 #[cfg(test)]
@@ -146,6 +142,7 @@ mod tests {
             trace: None,
             idempotency_key: None,
             request: None,
+            publication: None,
         };
         ReceivedOp { op: Arc::new(op), from: NodeId(0), at: Now { mono: MonoMs(0), wall: WallMs(0) } }
     }

@@ -11,7 +11,7 @@ use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::counter::NotACounter;
-use crate::types::{Change, ChangeError, Entry, Horizon, Key, KeySummary, Name, Siblings};
+use crate::types::{Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, Siblings};
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +128,7 @@ pub enum Effect {
     UnknownMember { node: NodeId },
 }
 
-/// A client's write, already checked for sizes: at least one entry, and no key is empty or appears twice.
+/// A client's write, already checked for sizes: at least one entry or message, and no key is empty or appears twice.
 #[derive(Clone, Debug)]
 pub struct Write {
     pub entries: Vec<(Key, Change)>,
@@ -136,6 +136,37 @@ pub struct Write {
     pub trace: Option<TraceContext>,
     /// Set if the client wants repeated requests to result in one op only.
     pub once: Option<IdempotentRequest>,
+    /// Empty if `once` is set.
+    pub messages: Vec<Message>,
+}
+
+impl Write {
+    /// Returns a write that replaces all siblings of its keys.
+    pub fn new(entries: Vec<(Key, Change)>) -> Self {
+        Self { entries, replaces: Replaces::Held, trace: None, once: None, messages: Vec::new() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.messages.is_empty()
+    }
+
+    /// Returns the bytes of the write's changes and messages, for limits of memory.
+    pub fn size(&self) -> usize {
+        let changes = self.entries.iter().map(|(key, change)| key.len() + change.size());
+        changes.chain(self.messages.iter().map(Message::size)).sum()
+    }
+
+    /// Returns the oldest version of the protocol in which the write can be made.
+    pub fn min_protocol(&self) -> MinProtocol {
+        if !self.messages.is_empty() {
+            return MinProtocol::V4;
+        }
+        self.entries.iter().map(|(_, change)| change.min_protocol()).max().unwrap_or_default()
+    }
+
+    pub fn only_removes(&self) -> bool {
+        self.messages.is_empty() && self.entries.iter().all(|(_, change)| change.only_removes())
+    }
 }
 
 /// Identifies a write, so that a repeated request gets the answer of the first.
@@ -359,6 +390,15 @@ pub struct Visible {
     pub from: Option<NodeId>,
     /// When this node first received the op.
     pub received: WallMs,
+    /// Whether the op has messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
+    pub is_late: bool,
+}
+
+impl Visible {
+    /// Returns the messages that this node's subscribers get now.
+    pub fn messages(&self) -> &[Message] {
+        if self.is_late { &[] } else { self.op.messages() }
+    }
 }
 
 /// How the reachability of a peer changed.
@@ -394,7 +434,7 @@ pub struct View {
     /// Whether the next write would open an incarnation although this node has already had the maximum.
     pub out_of_incarnations: bool,
     pub waiting_ops: usize,
-    /// The bytes of their keys and values.
+    /// The bytes of their keys, values and messages.
     pub waiting_bytes: usize,
     /// Whether the delivery buffer has refused ops and is still more than half full.
     pub buffer_full: bool,
@@ -417,6 +457,8 @@ pub struct View {
     pub horizon: Option<Horizon>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,
+    /// How many messages this node has dropped since the start, because they came too late.
+    pub late_messages: u64,
 }
 
 impl View {

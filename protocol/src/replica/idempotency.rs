@@ -258,7 +258,7 @@ mod tests {
         let entries = vec![Entry::new("k".into(), Some("v".into()), vec![])];
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(counter);
         let (parents, deps, idempotency_key) = (vec![], vec![], Some(key.into()));
-        Op { dot, parents, deps, hlc: Hlc::at(wall), entries, trace: None, idempotency_key, request: None }
+        Op { parents, deps, idempotency_key, ..Op::new(dot, Hlc::at(wall), entries) }
     }
 
     fn found(idempotency: &mut IdempotencyCache, now: Now, key: &str) -> Option<u64> {

@@ -54,6 +54,12 @@
 //! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
 //! delete removes them ([`removal`]). The module [`types`](crate::types) says what values mean.
 //!
+//! # Messages
+//!
+//! An op may carry messages for subscribers, with or without entries. They are delivered when the op becomes
+//! [`Visible`]: once on each node, and after the ops that it depends on. A peer's op that is too old by cluster time becomes
+//! visible without its messages. A state has no messages.
+//!
 //! # Idempotency
 //!
 //! A write may carry an idempotency key. The op keeps the key, so every node that has the op recognizes a repeated
@@ -109,7 +115,7 @@ pub use effect::{
 };
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
-pub use op::{Op, RequestRecord, TraceContext};
+pub use op::{Op, Publication, RequestRecord, TraceContext};
 pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
 pub use removal::DiskShortage;
@@ -152,7 +158,7 @@ pub struct ReplicaOptions {
     pub max_incarnations: usize,
     /// The most ops in the delivery buffer.
     pub max_waiting_ops: usize,
-    /// The most bytes of keys and values in the delivery buffer.
+    /// The most bytes of keys, values and messages in the delivery buffer.
     pub max_waiting_bytes: usize,
     /// The memory of the [dot cache](dot_cache).
     pub dot_cache_bytes: u64,
@@ -163,6 +169,8 @@ pub struct ReplicaOptions {
     /// How many peers are asked for a statement in each digest interval. With more peers, each is asked less often,
     /// except those that lack ops and make no progress.
     pub digests_per_interval: usize,
+    /// A peer's messages are dropped if their op becomes visible later than this after they were published.
+    pub max_message_age_ms: u64,
 }
 
 impl ReplicaOptions {
@@ -182,6 +190,7 @@ impl ReplicaOptions {
             forward_after_ms: 500,
             digest_interval_ms: 500,
             digests_per_interval: 8,
+            max_message_age_ms: 60_000,
         }
     }
 }
@@ -245,6 +254,7 @@ pub struct Replica {
     redundant_ops: u64,
     received_pushes: u64,
     expired_keys: u64,
+    late_messages: u64,
 }
 
 impl Replica {
@@ -287,6 +297,7 @@ impl Replica {
             redundant_ops: 0,
             received_pushes: 0,
             expired_keys: 0,
+            late_messages: 0,
             options,
         }
     }
@@ -377,6 +388,7 @@ impl Replica {
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
             expired_keys: self.expired_keys,
+            late_messages: self.late_messages,
         }
     }
 

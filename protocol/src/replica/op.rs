@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::causality::{Dot, Hlc, Parents};
-use crate::types::{ElementEntry, Entry, MinProtocol, Value};
+use crate::causality::{Dot, Hlc, Parents, WallMs};
+use crate::types::{ElementEntry, Entry, Message, MinProtocol, Value};
 
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Op {
     pub deps: Vec<Dot>,
     /// When the write was accepted. For people, and for `resolve=newest`.
     pub hlc: Hlc,
-    /// The keys written: at least one, none twice.
+    /// The keys written: none twice, and at least one unless the op has messages.
     pub entries: Vec<Entry>,
     /// The span of the client's request. It continues the trace on other nodes and after restarts.
     pub trace: Option<TraceContext>,
@@ -26,6 +26,16 @@ pub struct Op {
     pub idempotency_key: Option<Arc<str>>,
     /// Set if the op has an idempotency key, and [needs](Self::min_protocol) more than version 1.
     pub request: Option<Box<RequestRecord>>,
+    pub publication: Option<Box<Publication>>,
+}
+
+/// The messages of an op.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Publication {
+    /// The cluster time at which they were published. The op's `hlc` follows a single clock, which may be wrong.
+    pub at: WallMs,
+    /// At least one.
+    pub messages: Vec<Message>,
 }
 
 /// What a node needs to answer a repeated request, and can't derive from entries with expiries or adds.
@@ -38,8 +48,26 @@ pub struct RequestRecord {
 }
 
 impl Op {
+    /// Returns an op that has only entries, and no dependencies.
+    pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
+        let (parents, deps) = Default::default();
+        Self { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None, request: None, publication: None }
+    }
+
+    pub fn messages(&self) -> &[Message] {
+        self.publication.as_ref().map_or(&[], |publication| &publication.messages)
+    }
+
+    /// Returns the bytes of the op's entries and messages, for limits of memory.
+    pub fn size(&self) -> usize {
+        self.entries.iter().map(Entry::size).chain(self.messages().iter().map(Message::size)).sum()
+    }
+
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
+        if self.publication.is_some() {
+            return MinProtocol::V4;
+        }
         self.entries.iter().map(Entry::min_protocol).max().unwrap_or_default()
     }
 
@@ -51,7 +79,7 @@ impl Op {
                 && !entry.elements.is_empty()
                 && entry.elements.iter().all(removes)
         };
-        self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))
+        self.publication.is_none() && self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))
     }
 
     /// Returns the ops that must be there before this one: its origin's previous op, its parents and its dependencies.

@@ -218,13 +218,22 @@ impl Replica {
                 }
                 OpSource::Peer(node) => Some(node),
             };
-            effects.push(Effect::Visible(Visible { op, from, received }));
+            let is_late = from.is_some() && self.is_late(&op);
+            self.late_messages += if is_late { op.messages().len() as u64 } else { 0 };
+            effects.push(Effect::Visible(Visible { op, from, received, is_late }));
         }
         self.overlay.drop_through(through);
         self.durable = self.durable.max(through);
         self.answer_repeats(effects);
         self.make_links_due(&origins);
         self.answer_durable(effects);
+    }
+
+    /// Whether an op has messages that are too old. A node that can't trust its time delivers them.
+    fn is_late(&self, op: &Op) -> bool {
+        let Some(publication) = &op.publication else { return false };
+        let age_ms = self.cluster_time().0.saturating_sub(publication.at.0);
+        age_ms > self.options.max_message_age_ms && !self.cluster_clock.time().is_disputed()
     }
 
     /// A commit failed. Its ops may be on disk or not, and nothing staged after them can be kept.

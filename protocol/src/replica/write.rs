@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError, WriteResults};
 use super::idempotency::request_hash;
-use super::op::{Op, RequestRecord};
+use super::op::{Op, Publication, RequestRecord};
 use super::staging::{KeyBefore, OpSource, SiblingDots};
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
@@ -30,12 +30,15 @@ impl Replica {
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) {
-        let Write { entries, replaces, trace, once } = write;
+        let Write { entries, replaces, trace, once, messages } = write;
         if once.as_ref().is_some_and(|once| self.repeat(now, request, once, &entries, effects)) {
             return;
         }
         let changes = once.is_some().then(|| entries.clone());
         let PreparedWrite { entries, keys, sums, removals } = match self.prepare(now, entries, &replaces, states) {
+            Ok(prepared) if prepared.entries.is_empty() && messages.is_empty() => {
+                return effects.push(Effect::Written { request, outcome: Err(WriteError::NothingExpired) });
+            }
             Ok(prepared) => prepared,
             Err(error) => return effects.push(Effect::Written { request, outcome: Err(error) }),
         };
@@ -47,7 +50,9 @@ impl Replica {
         let results = WriteResults::of(&entries, &sums);
         let recorded = changes.filter(|_| entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1));
         let record = recorded.map(|changes| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
-        let op = Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record });
+        let publication = (!messages.is_empty()).then(|| Box::new(Publication { at: self.cluster_time(), messages }));
+        let op =
+            Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record, publication });
         self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects);
     }
 
@@ -90,7 +95,7 @@ impl Replica {
             prepared.entries.push(entry);
             prepared.keys.push(before);
         }
-        if prepared.entries.is_empty() { Err(WriteError::NothingExpired) } else { Ok(prepared) }
+        Ok(prepared)
     }
 
     /// Returns the entry of a change, if it has one, and its key. Notes the sum of an add.

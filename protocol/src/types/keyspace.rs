@@ -13,12 +13,13 @@ use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
 use super::key_name::counted_bytes;
 use super::key_state::{Port, newest_value};
+use super::message::Message;
 use super::records::{KeyStates, Unreadable};
 use super::siblings::Siblings;
 use super::value::{DataType, ShownValue, Value};
 use crate::causality::{Dot, WallMs};
 
-/// A keyspace is full when it has changed so many keys. Other writes wait while its op is staged.
+/// A keyspace is full when it has so many changed keys and messages. Other writes wait while its op is staged.
 const FULL_KEYS: usize = 1_024;
 /// Or when it has deleted collections with so many records.
 const FULL_RECORDS: u64 = 4_096;
@@ -53,6 +54,7 @@ pub struct KeyspaceLimits {
     pub key_bytes: usize,
     /// Bytes of a string, and of the name or the value of an element.
     pub value_bytes: usize,
+    /// Changed keys and messages together.
     pub op_keys: usize,
     pub op_bytes: usize,
 }
@@ -119,7 +121,8 @@ pub struct Keyspace<'a> {
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
     drafts: BTreeMap<Key, Draft>,
-    /// The size of the op that the drafts will become.
+    messages: Vec<Message>,
+    /// The size of the op that the drafts and the messages will become.
     bytes: usize,
     /// How many records of elements the deleted keys have.
     deleted_records: u64,
@@ -129,7 +132,8 @@ pub struct Keyspace<'a> {
 impl<'a> Keyspace<'a> {
     /// `records` returns keys with all their values. `now` is cluster time.
     pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
-        Self { records, limits, now, drafts: BTreeMap::new(), bytes: 0, deleted_records: 0, lookups: Cell::default() }
+        let (drafts, messages) = Default::default();
+        Self { records, limits, now, drafts, messages, bytes: 0, deleted_records: 0, lookups: Cell::default() }
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -145,9 +149,18 @@ impl<'a> Keyspace<'a> {
         self.drafts.keys()
     }
 
+    /// Whether the commands so far need no op.
+    pub fn is_unchanged(&self) -> bool {
+        self.op_keys() == 0
+    }
+
+    fn op_keys(&self) -> usize {
+        self.drafts.len() + self.messages.len()
+    }
+
     /// Whether further commands should go into the next op.
     pub fn is_full(&self) -> bool {
-        self.drafts.len() >= FULL_KEYS.min(self.limits.op_keys)
+        self.op_keys() >= FULL_KEYS.min(self.limits.op_keys)
             || self.bytes > self.limits.op_bytes / 4
             || self.deleted_records >= FULL_RECORDS
     }
@@ -298,8 +311,26 @@ impl<'a> Keyspace<'a> {
         let draft = Draft { item, edit, bytes: key.len() + written };
         self.bytes += draft.bytes;
         self.bytes -= self.drafts.insert(key.into(), draft).map_or(0, |earlier| earlier.bytes);
-        self.check(Limit::OpKeys, self.drafts.len())?;
+        self.check_op()
+    }
+
+    /// Adds a message to the op. Its channel has the limit of a key, and its payload that of a value.
+    pub fn publish(&mut self, message: Message) -> Result<()> {
+        self.check(Limit::KeyBytes, message.channel.len())?;
+        self.check(Limit::ValueBytes, message.payload.len())?;
+        self.bytes += message.channel.len() + message.payload.len();
+        self.messages.push(message);
+        self.check_op()
+    }
+
+    fn check_op(&self) -> Result<()> {
+        self.check(Limit::OpKeys, self.op_keys())?;
         self.check(Limit::OpBytes, self.bytes)
+    }
+
+    /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).
+    pub fn take_messages(&mut self) -> Vec<Message> {
+        std::mem::take(&mut self.messages)
     }
 
     pub fn into_changes(mut self) -> Result<Vec<(Key, Change)>> {

@@ -69,7 +69,7 @@ impl<'a> WriteRequest<'a> {
             self.idempotency_key.map(|key| IdempotentRequest { key, context: context.clone().unwrap_or_default() });
         let began = Instant::now();
         let AcceptedWrite { dot, context, replayed, results } =
-            node.write(Write { entries, replaces: self.replaces, trace: self.trace, once }).await?;
+            node.write(Write { replaces: self.replaces, trace: self.trace, once, ..Write::new(entries) }).await?;
         if !replayed {
             options.metrics.written(began.elapsed());
         }

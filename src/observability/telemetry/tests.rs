@@ -101,8 +101,9 @@ fn visible(counter: u64, accepted_ms: u64, flags: u8, from: Option<NodeId>) -> V
         trace: Some(trace(counter, flags)),
         idempotency_key: None,
         request: None,
+        publication: None,
     };
-    Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5) }
+    Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5), is_late: false }
 }
 
 fn range(first: u64, last: u64) -> OpRange {
@@ -224,6 +225,7 @@ async fn after_a_restart_the_spans_come_from_the_log() {
             replaces: Replaces::Held,
             trace: Some(trace(counter, u8::from(counter % 2 == 0))),
             once: None,
+            messages: Vec::new(),
         };
         dots.push(running.handle.write(write).await.unwrap().dot);
     }

@@ -57,7 +57,7 @@ pub(super) fn unwatch(call: &mut Call) -> Result<Reply> {
 pub(super) fn wait(call: &mut Call) -> Result<Reply> {
     wait_arguments(&mut call.args)?;
     let peers = NodeHandle::peers_with(&call.server.node.view(), call.session.last_write);
-    Ok(if call.keys.changed_keys().next().is_some() { 0 } else { peers }.into())
+    Ok(if call.keys.is_unchanged() { peers } else { 0 }.into())
 }
 
 /// Waits as the words of a `WAIT` command ask, if they are valid.

@@ -73,8 +73,7 @@ impl IndexModel {
         });
         let entries = entries.collect();
         self.checkpoint.vector = [dot].into_iter().collect();
-        let op =
-            Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
+        let op = Op::new(dot, hlc, entries);
         Append { position, op: Arc::new(op), states }
     }
 

@@ -62,6 +62,7 @@ impl Node {
             trace: None,
             idempotency_key: None,
             request: None,
+            publication: None,
         }))
     }
 

@@ -63,6 +63,7 @@ impl Subject {
                 trace: None,
                 idempotency_key: None,
                 request: None,
+                publication: None,
             };
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{CausalContext, Dot, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::{
-    Append, Effect, Input, LinkId, MonoMs, Now, Op, OpRange, Push, PushAnswer, Recovered, Rejection, Replaces, Replica,
+    Append, Effect, Input, LinkId, MonoMs, Now, Op, OpRange, Push, PushAnswer, Recovered, Rejection, Replica,
     ReplicaOptions, RequestId, Seed, SendOrder, Write,
 };
 use causeway_protocol::types::{Key, Siblings};
@@ -73,7 +73,7 @@ impl Cluster {
         self.nodes[id].replica = boot(id, value, recovered);
         let entries = vec![(Key::from(format!("k{id}").as_str()), Some(value.to_string().into()).into())];
         let request = self.request();
-        let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
+        let write = Write::new(entries);
         self.feed(id, Input::Write { request, write });
         self.deliver_all();
     }

@@ -48,6 +48,7 @@ pub(super) fn op() -> Op {
         trace: Some(TraceContext { trace_id: *b"0123456789abcdef", span_id: *b"spanspan", flags: 1 }),
         idempotency_key: Some("order-4711".into()),
         request: None,
+        publication: None,
     }
 }
 
@@ -62,6 +63,7 @@ pub(super) fn plain_op() -> Op {
         trace: None,
         idempotency_key: None,
         request: None,
+        publication: None,
     }
 }
 

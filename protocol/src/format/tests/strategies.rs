@@ -149,8 +149,7 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
             Entry { key: key.into(), value, replaces, expiry, touches, meta, elements }
         });
-        let op =
-            Op { dot, parents, deps, hlc: Hlc(hlc), entries: entries.collect(), trace, idempotency_key, request: None };
+        let op = Op { parents, deps, trace, idempotency_key, ..Op::new(dot, Hlc(hlc), entries.collect()) };
         let sums = op.entries.iter().filter(|entry| entry.is_add()).map(|_| hlc.into()).collect();
         let is_recorded = op.min_protocol() > crate::types::MinProtocol::V1 && op.idempotency_key.is_some();
         Op { request: is_recorded.then(|| Box::new(RequestRecord { hash: hlc.into(), sums })), ..op }

@@ -264,7 +264,7 @@ mod tests {
         let (_, mut siblings) = merged.pop().expect("it was merged");
         let entry = Entry::new(key, Some("v".into()), Vec::new());
         let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
-        let op = Op { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None, request: None };
+        let op = Op { parents, deps, ..Op::new(dot, hlc, entries) };
         incoming.apply(4, &op, &entry, &mut siblings, &mut []);
         incoming.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();

@@ -2,7 +2,7 @@
 
 use super::faults::{SingleReplica, statement};
 use crate::causality::NodeId;
-use crate::replica::{Effect, Input, LinkId, PushAnswer, Replaces, RequestId, SendOrder, Statement, TICK_MS, Write};
+use crate::replica::{Effect, Input, LinkId, PushAnswer, RequestId, SendOrder, Statement, TICK_MS, Write};
 
 const PEER: NodeId = NodeId(1);
 
@@ -33,7 +33,7 @@ fn peer_gets_state_while_requesting_it() {
     assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
     // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
     assert!(sent(&single.feed(answered(3, false, true))).is_none());
-    let write = Write { entries: vec![("k".into(), None.into())], replaces: Replaces::Held, trace: None, once: None };
+    let write = Write::new(vec![("k".into(), None.into())]);
     drop(single.feed(Input::Write { request: RequestId(0), write }));
     let effects = single.feed(Input::Persisted { through: 1 });
     let send = sent(&effects).expect("there is an op to send");

@@ -45,7 +45,7 @@ impl SingleReplica {
     /// Writes on this node and makes the write durable.
     fn write(&mut self) -> Dot {
         let entries = vec![("k".into(), Some("v".into()).into())];
-        let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
+        let write = Write::new(entries);
         drop(self.feed(Input::Write { request: RequestId(0), write }));
         drop(self.persist());
         self.replica.applied.entries_of(NodeId(0)).next().unwrap()
@@ -97,7 +97,7 @@ fn op_of(origin: Origin) -> Arc<Op> {
 pub(super) fn op(dot: Dot, parents: &[Dot]) -> Op {
     let entries = vec![Entry::new("k".into(), Some("v".into()), Vec::new())];
     let (deps, hlc) = (Vec::new(), crate::causality::Hlc::default());
-    Op { dot, parents: parents.to_vec(), deps, hlc, entries, trace: None, idempotency_key: None, request: None }
+    Op { parents: parents.to_vec(), deps, ..Op::new(dot, hlc, entries) }
 }
 
 /// The peer takes no ops but answers digests. Each answer makes the next push look possible.

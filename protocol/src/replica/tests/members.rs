@@ -43,6 +43,7 @@ fn op(node: u32) -> Arc<Op> {
         trace: None,
         idempotency_key: None,
         request: None,
+        publication: None,
     })
 }
 

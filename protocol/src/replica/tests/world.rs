@@ -208,7 +208,7 @@ impl World {
         once: Option<IdempotentRequest>,
     ) {
         let entries = entries.iter().map(|(key, value)| ((*key).into(), value.map(Into::into).into())).collect();
-        let write = Write { entries, replaces, trace: None, once };
+        let write = Write { replaces, once, ..Write::new(entries) };
         self.next_request += 1;
         let request = RequestId(self.next_request);
         self.feed(node, Input::Write { request, write });

@@ -157,8 +157,7 @@ mod tests {
     fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);
         let (hlc, entries) = (Hlc(7), Vec::new());
-        let op =
-            Op { dot, parents: vec![], deps: vec![], hlc, entries, trace: None, idempotency_key: None, request: None };
+        let op = Op::new(dot, hlc, entries);
         Arc::new(LoggedChange::new(LogId(7), position, op, Vec::new(), bytes))
     }
 

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use super::*;
 use crate::causality::WallMs;
-use crate::replica::{Effect, Input, MonoMs, Now, Replaces, Replica, ReplicaOptions, RequestId, Seed, Write};
+use crate::replica::{Effect, Input, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed, Write};
 use crate::storage::disk::engine::CommitChanges;
 use crate::storage::disk::indexes::removal_key;
 use crate::types::CollectionType::Set;
@@ -32,7 +32,7 @@ impl WritingStore {
         let snapshot = self.store.snapshot().unwrap();
         let mut keys = Keyspace::new(snapshot.records(), LIMITS, NOW.wall);
         commands(&mut keys);
-        let write = Write { entries: keys.into_changes().unwrap(), replaces: Replaces::Held, trace: None, once: None };
+        let write = Write::new(keys.into_changes().unwrap());
         for effect in self.replica.handle(NOW, Input::Write { request: RequestId(1), write }, &self.store) {
             if let Effect::Append(append) = effect {
                 let through = append.position;

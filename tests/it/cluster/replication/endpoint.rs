@@ -26,6 +26,7 @@ fn an_op(counter: u64, key: &str) -> Op {
         trace: None,
         idempotency_key: None,
         request: None,
+        publication: None,
     }
 }
 

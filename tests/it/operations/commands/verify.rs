@@ -85,6 +85,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
         trace: None,
         idempotency_key: None,
         request: None,
+        publication: None,
     };
     let append = Append { position: 1, op: Arc::new(op), states: states.collect() };
     let count = values.len() as u64;

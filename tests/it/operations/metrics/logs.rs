@@ -78,6 +78,7 @@ fn push(counters: &[u64]) -> Vec<u8> {
             trace: None,
             idempotency_key: None,
             request: None,
+            publication: None,
         })
     });
     let sender = statement(&[5], counters[0]);

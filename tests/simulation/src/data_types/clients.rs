@@ -143,7 +143,7 @@ impl SmallCluster {
         if entries.is_empty() {
             return None;
         }
-        let (member, write) = (&mut self.nodes[node], Write { entries, replaces, trace: None, once: None });
+        let (member, write) = (&mut self.nodes[node], Write { replaces, ..Write::new(entries) });
         match member.feed(Input::Write { request: RequestId(0), write }, self.time).pop() {
             Some(Effect::Written {
                 outcome: Err(WriteError::NotACounter { .. } | WriteError::NothingExpired), ..

@@ -2,7 +2,7 @@
 
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{Input, Replaces, Write};
+use causeway_protocol::replica::{Input, Write};
 use causeway_protocol::types::{Change, Key};
 
 use super::{World, WorldEvent};
@@ -81,7 +81,7 @@ impl World {
             process.held_back.push_back(WorldEvent::RemoveExpired(machine, boot, entries));
             return;
         }
-        let write = Write { entries, replaces: Replaces::Held, trace: None, once: None };
+        let write = Write::new(entries);
         let request = process.name_request();
         self.feed(machine, Input::Write { request, write });
     }

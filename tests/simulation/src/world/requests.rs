@@ -227,14 +227,14 @@ impl World {
                 };
                 let is_named = self.sessions[*session].names_writes;
                 let once = is_named.then(|| IdempotentRequest { key: value.to_string().into(), context: seen });
-                self.submit(index, Write { entries, replaces, trace: None, once });
+                self.submit(index, Write { replaces, once, ..Write::new(entries) });
             }
             ClientCall::Transaction(commands) => match self.transact(machine, &commands.clone()) {
                 entries if entries.is_empty() => {
                     let context = ClientContext::new(&context.unwrap_or_default()).decoded;
                     self.reply(index, Outcome::Read { states: Vec::new(), context }, None);
                 }
-                entries => self.submit(index, Write { entries, replaces: Replaces::Held, trace: None, once: None }),
+                entries => self.submit(index, Write::new(entries)),
             },
         }
     }

@@ -257,7 +257,7 @@ impl State {
             }
         });
         let entries = entries.collect();
-        let op = Op { dot, parents, deps, hlc: Hlc(0), entries, trace: None, idempotency_key: None, request: None };
+        let op = Op { parents, deps, ..Op::new(dot, Hlc(0), entries) };
         Arc::make_mut(&mut writer.staged).deliver(id, &op, rules.variant);
         writer.waiting.push((id, client));
         let of_origin = before.iter().filter(|id| self.ops[*id].op.dot.origin == dot.origin);

@@ -1,0 +1,18 @@
+//! Messages, which clients publish to channels. A message travels in an op, and changes no key.
+
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    pub channel: Arc<[u8]>,
+    pub payload: Arc<[u8]>,
+    /// Whether `SPUBLISH` sent it. Sharded channels have subscribers of their own.
+    pub is_sharded: bool,
+}
+
+impl Message {
+    /// Returns about how many bytes the message takes, for limits of memory. Even an empty message takes some.
+    pub fn size(&self) -> usize {
+        size_of_val(self) + self.channel.len() + self.payload.len()
+    }
+}

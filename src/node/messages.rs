@@ -1,0 +1,28 @@
+//! Hands the messages of visible ops to this node's subscribers.
+//!
+//! An op becomes visible once, after its dependencies, so its messages are delivered once and in causal order. The ops that
+//! a node replays at its start, or gets as part of a state, deliver nothing.
+
+use std::sync::{Arc, OnceLock};
+
+use super::NodeHandle;
+use crate::types::Message;
+
+/// Takes the messages for a node's subscribers. The owner calls it, so its methods must return at once.
+pub trait MessageSink: Send + Sync + 'static {
+    /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
+    fn deliver(&self, messages: &[Message]);
+
+    /// Tells that messages may be missing, because the node has installed a state or a commit has failed.
+    fn lose(&self);
+}
+
+/// Empty if the node has no Redis port.
+pub(super) type SinkSlot = Arc<OnceLock<Arc<dyn MessageSink>>>;
+
+impl NodeHandle {
+    /// Sends all later messages to `sink`. A node has one sink; further calls have no effect.
+    pub fn set_message_sink(&self, sink: Arc<dyn MessageSink>) {
+        self.shared.sink.get_or_init(|| sink);
+    }
+}
