@@ -1,0 +1,240 @@
+-- Lua 5.1's standard library, made of Luau's. A function is replaced if its results differ, or if one call could run for
+-- seconds: Luau looks at the time limit only in Lua code, and between the steps of a pattern match.
+local support, globals = ...
+local bad_argument, fail, number_text = support.bad_argument, support.fail, support.number_text
+local integer_argument, string_argument = support.integer_argument, support.string_argument
+
+-- Returns a table with the members of `library` that have these names.
+local function pick(library, names, picked)
+  picked = picked or {}
+  for name in string.gmatch(names, "%S+") do
+    picked[name] = assert(library[name], name)
+  end
+  return picked
+end
+
+pick(_G, "assert error gcinfo getmetatable ipairs next pairs pcall rawequal rawget rawset select", globals)
+pick(_G, "setmetatable tonumber type xpcall", globals)
+globals._G, globals._VERSION = globals, "Lua 5.1"
+globals.coroutine = pick(coroutine, "create resume running status wrap yield")
+globals.string = pick(string, "byte len lower rep reverse sub upper")
+globals.table = pick(table, "getn insert maxn remove")
+globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10")
+pick(math, "modf pi pow rad sin sinh sqrt tan tanh", globals.math)
+globals.math.mod = math.fmod
+
+local function table_argument(name, value)
+  if type(value) ~= "table" then
+    bad_argument(name, 1, "table expected, got " .. type(value))
+  end
+end
+
+-- Tells whether Luau and Lua 5.1 may print a value differently.
+local function prints_differently(value)
+  return type(value) == "number" and (value ~= math.floor(value) or math.abs(value) >= 1e14)
+end
+
+function globals.tostring(...)
+  local value = ...
+  if prints_differently(value) then
+    return number_text(value)
+  end
+  return if rawequal(value, support.null) then "userdata: (nil)" else tostring(...)
+end
+
+function globals.unpack(...)
+  local list, first, last = ...
+  table_argument("unpack", list)
+  first, last = integer_argument("unpack", 2, first, 1), integer_argument("unpack", 3, last, rawlen(list))
+  if last - first + 1 + select("#", ...) > support.MAX_VALUES then
+    fail("too many results to unpack")
+  end
+  return unpack(list, first, last)
+end
+
+-- A script can't steer the collector, which other scripts share.
+function globals.collectgarbage(option)
+  return if option == "count" then gcinfo() else 0
+end
+
+-- Converts the arguments in Lua code, because each can be a string of millions of digits.
+local function of_numbers(name, builtin)
+  return function(...)
+    local numbers = table.pack(...)
+    for position = 1, numbers.n do
+      numbers[position] = support.number_argument(name, position, numbers[position])
+    end
+    return builtin(unpack(numbers))
+  end
+end
+globals.math.max, globals.math.min = of_numbers("max", math.max), of_numbers("min", math.min)
+globals.string.char = of_numbers("char", string.char)
+
+-- After `math.randomseed`, the numbers are those of POSIX's `lrand48`, as in Redis. Its state of 48 bits is kept in two
+-- halves, so that all products are exact.
+local HALF, MAX_RANDOM = 2 ^ 24, 2 ^ 31 - 1
+local state = support.state
+
+function globals.math.randomseed(seed)
+  seed = integer_argument("randomseed", 1, seed) % 2 ^ 32
+  state.random_high, state.random_low = seed // 256, seed % 256 * 65536 + 0x330E
+end
+
+local function random_fraction()
+  local high, low = state.random_high, state.random_low
+  if not high then
+    return math.random()
+  end
+  local product = low * 0xECE66D + 11
+  high = (product // HALF + high * 0xECE66D + low * 0x5DE) % HALF
+  state.random_high, state.random_low = high, product % HALF
+  return (high * 128 + state.random_low // 2 ^ 17) % MAX_RANDOM / MAX_RANDOM
+end
+
+function globals.math.random(...)
+  local fraction, count = random_fraction(), select("#", ...)
+  if count == 0 then
+    return fraction
+  elseif count > 2 then
+    fail("wrong number of arguments")
+  end
+  local low = if count == 2 then integer_argument("random", 1, (...)) else 1
+  local high = integer_argument("random", count, (select(count, ...)))
+  if low > high then
+    bad_argument("random", count, "interval is empty")
+  end
+  return math.floor(fraction * (high - low + 1)) + low
+end
+
+-- One step of a search can compare each byte of the text with each byte of a set such as `[a-z]`, or of a plain
+-- pattern. So many comparisons take some tenths of a second.
+local MAX_COMPARISONS = 2 ^ 27
+
+local function is_costly(text, pattern)
+  return type(text) == "string" and type(pattern) == "string" and #text * #pattern > MAX_COMPARISONS
+end
+
+local function check_sets(text, pattern)
+  if is_costly(text, pattern) and string.find(pattern, "[", 1, true) then
+    fail("pattern too complex for a string of this length")
+  end
+end
+
+function globals.string.find(text, pattern, start, is_plain)
+  if not is_costly(text, pattern) then
+    return string.find(text, pattern, start, is_plain)
+  elseif not is_plain and string.find(pattern, "[%^$*+?.([%%-]") then
+    check_sets(text, pattern)
+    return string.find(text, pattern, start)
+  end
+  -- The capture turns the plain search into a match, which has a step for each position.
+  local first, last = string.find(text, string.gsub(pattern, "%p", "%%%0") .. "()", start)
+  if not first then
+    return nil
+  end
+  return first, last
+end
+
+function globals.string.match(text, pattern, start)
+  check_sets(text, pattern)
+  return string.match(text, pattern, start)
+end
+
+function globals.string.gmatch(text, pattern)
+  check_sets(text, pattern)
+  return string.gmatch(text, pattern)
+end
+globals.string.gfind = globals.string.gmatch
+
+local function without_needless_escape(character)
+  return not string.find(character, "[%d%%]") and character
+end
+
+function globals.string.gsub(text, pattern, replacement, limit)
+  check_sets(text, pattern)
+  if type(replacement) == "string" and string.find(replacement, "%", 1, true) then
+    -- Luau refuses a replacement such as `%-`.
+    replacement = string.gsub(replacement, "%%(.)", without_needless_escape)
+  end
+  return string.gsub(text, pattern, replacement, limit)
+end
+
+local function format_piecewise(format, values)
+  local position = 0
+  local function format_next(directive, kind)
+    if directive == "%%" then
+      return "%"
+    end
+    position += 1
+    local convert = if kind == "s" or kind == "q" then string_argument else support.number_argument
+    return string.format(directive, convert("format", position + 1, values[position]))
+  end
+  return (string.gsub(format, "(%%[-+ #%d.]*(.?))", format_next))
+end
+
+-- Luau's function gets all values at once only if they are few and short, and if it prints them as Lua 5.1 does.
+function globals.string.format(format, ...)
+  local count = select("#", ...)
+  local is_simple = count <= 32
+  for position = 1, if is_simple then count else 0 do
+    local value = select(position, ...)
+    is_simple = is_simple and not prints_differently(value) and (type(value) ~= "string" or #value <= 4096)
+  end
+  if is_simple then
+    return string.format(format, ...)
+  end
+  return format_piecewise(string_argument("format", 1, format), { ... })
+end
+
+local function with_numbers_as_text(list)
+  local texts = {}
+  for key, value in next, list do
+    texts[key] = if type(value) == "number" then number_text(value) else value
+  end
+  return texts
+end
+
+function globals.table.concat(list, separator, first, last)
+  table_argument("concat", list)
+  first, last = integer_argument("concat", 3, first, 1), integer_argument("concat", 4, last, rawlen(list))
+  for index = first, last do
+    local value = rawget(list, index)
+    if value == nil then
+      break
+    elseif prints_differently(value) then
+      return table.concat(with_numbers_as_text(list), separator, first, last)
+    end
+  end
+  return table.concat(list, separator, first, last)
+end
+
+local function is_less(left, right)
+  return left < right
+end
+
+-- Each comparison runs Lua code, because it can take milliseconds for long strings.
+function globals.table.sort(list, order)
+  if type(order) == "function" and debug.info(order, "s") == "[C]" then
+    local builtin = order
+    order = function(left, right)
+      return builtin(left, right)
+    end
+  end
+  table.sort(list, if order == nil then is_less else order)
+end
+
+-- The function is called from Lua code, because it can be a built-in one.
+for _, name in { "foreach", "foreachi" } do
+  local builtin = table[name]
+  globals.table[name] = function(list, visit)
+    return builtin(list, function(key, value)
+      return (visit(key, value))
+    end)
+  end
+end
+
+table.freeze(globals.math)
+table.freeze(globals.string)
+table.freeze(globals.table)
+getmetatable("").__index = globals.string
+table.freeze(getmetatable(""))
