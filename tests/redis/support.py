@@ -1,17 +1,26 @@
-"""Runs programs, and finds the kits and the code blocks of docs/redis.md."""
+"""Runs programs, and finds the kits and the code blocks of the docs."""
 
 import os
+import re
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
-from nodes import ROOT, Node
+import httpx
+
+from nodes import PATIENCE_SECONDS, ROOT, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
+# Commands for `sites_at`.
+DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
+FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
+NODE = "node {name} {port}"
 
 
 def kit_python() -> str:
@@ -19,9 +28,14 @@ def kit_python() -> str:
     return os.environ["CAUSEWAY_TEST_KIT_PYTHON"]
 
 
-def documented(heading: str, node: Node) -> str:
+def apps_python() -> str:
+    """Returns the interpreter that has the libraries of the drivers."""
+    return os.environ["CAUSEWAY_TEST_APPS_PYTHON"]
+
+
+def documented(page: str, heading: str, node: Node) -> str:
     """Returns the first code block below a heading, with the port of this node."""
-    section = (ROOT / "docs/redis.md").read_text().split(f"# {heading}\n")[1]
+    section = (ROOT / "docs" / page).read_text().split(f"# {heading}\n")[1]
     block = section.split("```")[1].partition("\n")[2]
     assert "6390" in block
     return block.replace("6390", str(node.redis_port))
@@ -47,3 +61,51 @@ def running(command: Sequence[str | Path], **options: Any) -> Iterator[subproces
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGTERM)
+
+
+def until_listening(process: subprocess.Popen[str], port: int) -> None:
+    def listens() -> bool | None:
+        assert process.poll() is None, f"{process.args!r} ended"
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0 or None
+
+    until(listens)
+
+
+@contextmanager
+def needing(command: str, node: Node) -> Iterator[int]:
+    """Yields the port of a real Redis server. Checks that the block sends it a command that the node lacks."""
+    assert not ask(node, "COMMAND", "INFO", command), f"the node has {command}, so the program must be tested"
+    (port,) = free_ports(1)
+    server = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
+    with TemporaryDirectory() as directory, running(server, cwd=directory, stdout=subprocess.DEVNULL) as process:
+        until_listening(process, port)
+        yield port
+        assert f"cmdstat_{command.lower()}:" in output_of("redis-cli", "-p", str(port), "INFO", "commandstats").decode()
+
+
+@contextmanager
+def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> Iterator[list[str]]:
+    """Starts a file of apps/ at each node, and yields the URLs.
+
+    The code block below a heading of docs/redis-programs.md replaces the file's line `SETTINGS`, and is also in the
+    file `settings`.
+    """
+    source = (Path(__file__).parent / "apps" / name).read_text()
+    with ExitStack() as stack:
+        sites = []
+        for node, port in zip(nodes, free_ports(len(nodes)), strict=True):
+            settings = documented("redis-programs.md", heading, node)
+            directory = Path(stack.enter_context(TemporaryDirectory()))
+            (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", settings, source).replace("{port}", str(port)))
+            (directory / "settings").write_text(settings)
+            (directory / "node_modules").symlink_to(KITS / "node/18/node_modules")
+            values = {"python": kit_python(), "apps_python": apps_python(), "name": name, "port": port}
+            words = [word.format(**values) for word in command.split()]
+            until_listening(stack.enter_context(running(words, cwd=directory, stdin=subprocess.DEVNULL)), port)
+            sites.append(f"http://127.0.0.1:{port}")
+        yield sites
+
+
+def get(url: str, cookies: httpx.Cookies | None = None) -> httpx.Response:
+    return httpx.get(url, cookies=cookies, timeout=PATIENCE_SECONDS, trust_env=False)

@@ -1,5 +1,6 @@
-"""Real programs at a node with the default limits: two that keep a large hash, and some that monitor the node."""
+"""Real programs at a node with the default limits. Each driver has scenarios for one program."""
 
+import ast
 import json
 import os
 import subprocess
@@ -8,30 +9,61 @@ from pathlib import Path
 import pytest
 
 from nodes import Cluster
-from support import TIMEOUT_SECONDS, output_of, running
+from support import TIMEOUT_SECONDS, apps_python, needing, output_of, running
+
+DRIVERS = Path(os.environ["CAUSEWAY_TEST_APPS"])
+
+# These scenarios fail without the command. All others must pass.
+MISSING_COMMANDS = {
+    # Lists and sorted sets.
+    "celery/both_with_chord": "BRPOP",
+    "celery/broker": "BRPOP",
+    "celery/broker_without_remote_control": "BRPOP",
+    "flask_limiter/moving_window": "LINDEX",
+    "gitea/queue": "RPUSH",
+    "langchain/chat_history": "LPUSH",
+    # Streams, bits and HyperLogLog.
+    "pottery/bloom_filter": "SETBIT",
+    "pottery/hyperloglog": "PFADD",
+    "rq/jobs": "XADD",
+    # The dump format of Redis.
+    "migration/dump": "DUMP",
+    "migration/migrate": "RESTORE",
+    "migration/rdb_export": "SYNC",
+    "migration/restore": "RESTORE",
+}
 
 
-def check(cluster: Cluster, driver: str, scenario: str) -> None:
-    """Runs one scenario of a driver, and waits until its writes have reached all nodes."""
-    script = Path(os.environ["CAUSEWAY_TEST_APPS"]) / driver
-    command = [os.environ["CAUSEWAY_TEST_APPS_PYTHON"], str(script), "127.0.0.1", str(cluster.nodes[0].redis_port)]
-    with running([*command, scenario], stdout=subprocess.PIPE) as process:
+def all_scenarios() -> list[str]:
+    """Returns the functions that a driver registers, by `scenario` or by a decorator of its own."""
+    scenarios = []
+    for driver in sorted(DRIVERS.glob("app_*.py")):
+        statements = ast.parse(driver.read_text()).body
+        functions = [each for each in statements if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)]
+        names = [each.name for each in functions if any(isinstance(mark, ast.Name) for mark in each.decorator_list)]
+        assert names, driver
+        scenarios += [f"{driver.stem.removeprefix('app_')}/{name}" for name in names]
+    return scenarios
+
+
+def check(scenario: str, port: int) -> None:
+    driver, name = scenario.split("/")
+    command = [apps_python(), f"{DRIVERS}/app_{driver}.py", "127.0.0.1", str(port), name]
+    with running(command, stdout=subprocess.PIPE) as process:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
-    assert (process.returncode, output.split()) == (0, ["ok", scenario]), output
+    assert (process.returncode, output.split()) == (0, ["ok", name]), output
+
+
+@pytest.mark.parametrize("scenario", [each for each in all_scenarios() if each not in MISSING_COMMANDS])
+def test_scenario_passes(cluster: Cluster, scenario: str) -> None:
+    check(scenario, cluster.nodes[0].redis_port)
     cluster.until_equal()
 
 
-def test_gitea_caches_after_long_use(cluster: Cluster) -> None:
-    check(cluster, "app_gitea.py", "cache_after_long_use")
-
-
-def test_launchdarkly_stores_1500_flags(cluster: Cluster) -> None:
-    check(cluster, "app_launchdarkly.py", "flags_1500")
-
-
-@pytest.mark.parametrize("scenario", ["up", "usual_series"])
-def test_the_prometheus_exporter(cluster: Cluster, scenario: str) -> None:
-    check(cluster, "app_redis_exporter.py", scenario)
+@pytest.mark.parametrize("scenario", MISSING_COMMANDS)
+def test_scenario_needs_a_missing_command(cluster: Cluster, scenario: str) -> None:
+    with needing(MISSING_COMMANDS[scenario], cluster.nodes[0]) as port:
+        check(scenario, port)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -43,7 +75,7 @@ client = {library}.Redis("127.0.0.1", {cluster.nodes[0].redis_port}, db=5, clien
 client.set("a", "v", ex=9000)
 print(json.dumps([client.client_info(), client.client_list(), client.info("all")]))
 """
-    own, listed, info = json.loads(output_of(os.environ["CAUSEWAY_TEST_APPS_PYTHON"], "-c", program))
+    own, listed, info = json.loads(output_of(apps_python(), "-c", program))
     assert (own["db"], own["name"], own["multi"], own["resp"]) == (5, "web", -1, str(protocol))
     assert own["lib-name"].startswith(f"{library}-py")
     assert [each["cmd"] for each in listed if each["addr"] == own["addr"]] == ["client|list"]

@@ -1,22 +1,18 @@
-"""Web applications during a partition. Each gets its settings from docs/redis.md, in place of its line `SETTINGS`."""
+"""Web applications with log-ins during a partition."""
 
-import re
-import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 import httpx
 import pytest
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, free_ports, until
-from support import KITS, documented, kit_python, running
+from nodes import Cluster
+from support import DJANGO, FLASK, NODE, get, sites_at
 
 # The heading in the page, the file in apps/, and its command.
 APPS = {
-    "connect-redis": ("shop.mjs", "node shop.mjs {port}"),
-    "Django": ("django_app.py", "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"),
-    "Flask-Session": ("flask_app.py", "{python} -m flask --app flask_app run --host 127.0.0.1 --port {port}"),
+    "connect-redis": ("shop.mjs", NODE),
+    "Django": ("django_app.py", DJANGO),
+    "Flask-Session": ("flask_app.py", FLASK),
     "PHP": ("app.php", "php -c settings -S 127.0.0.1:{port} app.php"),
     "Rails": ("config.ru", "rackup --host 127.0.0.1 --port {port}"),
 }
@@ -30,7 +26,7 @@ class Browser:
         self.cookies = httpx.Cookies()
 
     def visit(self, site: int, path: str) -> str:
-        answer = httpx.get(self.sites[site] + path, cookies=self.cookies, timeout=PATIENCE_SECONDS, trust_env=False)
+        answer = get(self.sites[site] + path, self.cookies)
         # The cookie outlives a log-out, as a stolen one does.
         if path.startswith("/login"):
             self.cookies = answer.cookies
@@ -40,33 +36,11 @@ class Browser:
         return [self.visit(site, path) for site in range(len(self.sites))]
 
 
-@contextmanager
-def site_at(node: Node, library: str, directory: Path) -> Iterator[str]:
-    (name, command), settings, (port,) = APPS[library], documented(library, node), free_ports(1)
-    source = (Path(__file__).parent / "apps" / name).read_text()
-    directory.mkdir()
-    (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", settings, source))
-    (directory / "settings").write_text(settings)
-    (directory / "node_modules").symlink_to(KITS / "node/18/node_modules")
-    words = [word.format(python=kit_python(), port=port) for word in command.split()]
-    url = f"http://127.0.0.1:{port}"
-    with running(words, cwd=directory, stdin=subprocess.DEVNULL) as process:
-
-        def answer() -> str | None:
-            assert process.poll() is None, "the application ended"
-            try:
-                return Browser([url]).visit(0, "/user")
-            except httpx.ConnectError:
-                return None
-
-        assert until(answer) == "nobody"
-        yield url
-
-
 @pytest.fixture
-def sites(cluster: Cluster, library: str, tmp_path: Path) -> Iterator[list[str]]:
-    with ExitStack() as stack:
-        yield [stack.enter_context(site_at(node, library, tmp_path / str(node.port))) for node in cluster.nodes]
+def sites(cluster: Cluster, library: str) -> Iterator[list[str]]:
+    with sites_at(cluster.nodes, library, *APPS[library]) as sites:
+        assert Browser(sites).everywhere("/user") == ["nobody"] * 3
+        yield sites
 
 
 def logged_in(cluster: Cluster, sites: list[str], user: str) -> Browser:

@@ -104,7 +104,8 @@ def test_the_statistics_have_numbers(node: Node, tool: str) -> None:
 
 
 def test_the_documented_commands(node: Node) -> None:
-    benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in documented("Tools", node).splitlines())
+    lines = documented("redis.md", "Tools", node).splitlines()
+    benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in lines)
     measured = re.findall(r"([A-Z_]+)(?: \(10 keys\))?: \S+ requests per second", benchmark)
     assert measured == ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HSET", "MSET"]
     assert ask(node, "GET", "counter:__rand_int__") == "1000"

@@ -23,11 +23,9 @@ run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that ma
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
-  need_packages bindfs build-essential curl iproute2 iptables jq libfaketime mergerfs python3-venv redis-tools shellcheck strace xz-utils
+  need_packages bindfs build-essential curl iproute2 iptables jq libfaketime mergerfs python3-venv shellcheck strace xz-utils
   need_nextest
-  # Debian's package redis-server would start a service. Its program is only a link to this one.
-  mkdir -p "$target/tools"
-  ln -sf "$(command -v redis-check-rdb)" "$target/tools/redis-server"
+  need_redis_server
 }
 
 step_format() {
@@ -106,5 +104,5 @@ check_python() ( # check_python DIRECTORY [TESTS...]: checks style and types, an
   ruff check
   ruff format --check
   mypy
-  timeout --verbose 900 pytest --durations 5 "${@:2}"
+  timeout --verbose 1800 pytest --durations 5 "${@:2}"
 )

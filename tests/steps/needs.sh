@@ -34,12 +34,30 @@ need_python_client() {
   pip install --quiet --no-deps --no-build-isolation --force-reinstall clients/python
 }
 
-need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries for tests/redis/test_apps.py and its drivers
+need_redis_server() { # Debian's package redis-server would start a service. Its program is only a link to one of redis-tools.
+  need_packages redis-tools
+  mkdir -p "$target/tools"
+  ln -sf "$(command -v redis-check-rdb)" "$target/tools/redis-server"
+}
+
+need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries and programs that its drivers need
   CAUSEWAY_TEST_APPS=$(readlink -f "$1")
   export CAUSEWAY_TEST_APPS CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
-  grep -E '^(launchdarkly-server-sdk|redis|requests)==' "$1/requirements.txt" >"$scratch/requirements.txt"
-  echo valkey==6.2.0 >>"$scratch/requirements.txt"
-  (PIP_CONSTRAINT=$CAUSEWAY_TEST_APPS/requirements.txt need_python redis-apps "$scratch/requirements.txt")
+  { cat "$1/requirements.txt" && echo valkey==6.2.0; } >"$scratch/requirements.txt"
+  (need_python redis-apps "$scratch/requirements.txt")
+  # Installing the exporter would start a service.
+  PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
+}
+
+need_conda_package() { # need_conda_package NAME VERSION: installs a program from conda-forge, unless it is on the PATH
+  local environment=$target/conda/$1-$2
+  if command -v "$1" >/dev/null; then return; fi
+  if [ ! -x "$environment/bin/$1" ]; then
+    command -v micromamba >/dev/null || { leave_out "$1, because neither it nor micromamba is installed" && return; }
+    say "installing $1 $2"
+    micromamba create --yes --quiet --prefix "$environment" --channel conda-forge "$1=$2" >/dev/null
+  fi
+  PATH=$PATH:$environment/bin
 }
 
 need_nextest() {

@@ -113,36 +113,30 @@ step_generated() {
 
 # Libraries, web applications and tools for Redis.
 step_redis() {
-  local kits=../shared/redis kit selected=(test_tools.py)
+  local kits=../shared/redis kit program selected=test_tools.py left_out=
   export CAUSEWAY_TEST_KITS=$scratch/kits
   need_static_binary
   PATH=$PATH:$(tests/valkey)
-  if [ -d "$kits" ]; then
+  if [ -d "$kits/apps" ]; then
     need_package node nodejs
-    need_packages php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
+    need_packages git php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
+    need_redis_server
     mkdir "$CAUSEWAY_TEST_KITS"
     for kit in node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
-    selected+=(test_kits.py test_sessions.py)
-  else
-    leave_out "libraries and web applications for Redis, which are not in $kits"
-  fi
-  if [ -d "$kits/apps" ]; then
     need_redis_apps "$kits/apps"
-    # Installing the exporter would start a service.
-    PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
-    selected+=(test_apps.py::test_{launchdarkly_stores_1500_flags,the_prometheus_exporter,libraries_parse_the_descriptions})
-    if command -v gitea >/dev/null; then
-      selected+=(test_apps.py::test_gitea_caches_after_long_use)
-    else
-      leave_out "Gitea with its cache in Causeway, because gitea is not installed"
-    fi
+    for program in gitea=1.25.5 oauth2-proxy=7.15.1 traefik=3.7.1; do
+      need_conda_package "${program%=*}" "${program#*=}"
+      # The names of a program's tests contain the first word of its own name.
+      command -v "${program%=*}" >/dev/null || left_out+=" and not ${program%%[-=]*}"
+    done
+    selected=.
   else
-    leave_out "Gitea, LaunchDarkly and the exporter for Prometheus, whose drivers are not in $kits/apps"
+    leave_out "libraries and programs that use Redis, whose kits and drivers are not in $kits"
   fi
   need_python_client
-  CAUSEWAY_BINARY=$binary check_python tests/redis "${selected[@]}"
+  CAUSEWAY_BINARY=$binary check_python tests/redis "$selected" -k "${left_out# and }"
 }
 
 # Runs every benchmark briefly. The benchmarks check each answer.

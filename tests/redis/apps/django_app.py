@@ -1,5 +1,6 @@
-"""A Django site with log-ins: its settings and its view."""
+"""A Django site with log-ins and a counter: its settings and its views."""
 
+from django.core.cache import cache
 from django.http import HttpRequest, HttpResponse
 from django.urls import path
 
@@ -18,4 +19,9 @@ def page(request: HttpRequest, name: str) -> HttpResponse:
     return HttpResponse(request.session.get("user", "nobody"))
 
 
-urlpatterns = [path("<name>", page)]
+def count(request: HttpRequest) -> HttpResponse:
+    cache.add(request.GET["user"], 0, 3600)
+    return HttpResponse(str(cache.incr(request.GET["user"])))
+
+
+urlpatterns = [path("count", count), path("<name>", page)]

@@ -1,0 +1,11 @@
+"""A chat: all clients hear what one says."""
+
+import sys
+
+import socketio
+from werkzeug.serving import run_simple
+
+server: socketio.Server
+# SETTINGS
+server.on("say", lambda _, text: server.emit("said", text))  # noqa: F821 (the settings define it)
+run_simple("127.0.0.1", int(sys.argv[1]), socketio.WSGIApp(server), threaded=True)  # noqa: F821
