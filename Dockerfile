@@ -5,7 +5,8 @@
 # Works with BuildKit and with the legacy builder, hence no `RUN --mount` and no `COPY --chmod`.
 # Where images can't be pulled, deploy/up takes the last stage as it is and a binary built on the host
 # (deploy/offline/node-image), and deploy/offline/rust-image makes a stand-in for BUILD_IMAGE.
-ARG BUILD_IMAGE=rust:1.95-slim-bookworm
+# The image needs a C++ compiler, which the `slim` variant lacks.
+ARG BUILD_IMAGE=rust:1.95-bookworm
 
 FROM ${BUILD_IMAGE} AS build
 # `dev` builds faster and serves to test this file.

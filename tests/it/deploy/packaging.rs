@@ -58,10 +58,12 @@ fn bill_of_materials_lists_crates_licences_and_checksums() {
     assert_eq!(crates.iter().map(|part| name(part)).collect::<BTreeSet<_>>(), expected);
     assert_eq!(crates.len(), expected.len());
     // Linked components that are not crates.
-    assert_eq!(others.iter().map(|part| &part["bom-ref"]).collect::<Vec<_>>(), ["rust-std", "glibc"]);
+    let others: Vec<_> = others.iter().map(|part| &part["bom-ref"]).collect();
+    assert_eq!(others, ["rust-std", "luau", "libstdc++", "glibc"]);
 
     let lock = text("Cargo.lock");
     let licences = fs::read_to_string(directory.path().join("licences.txt")).unwrap();
+    assert!(licences.contains("Roblox Corporation"), "Luau's licence is missing");
     for part in components {
         let licence = part["licenses"][0]["expression"].as_str().unwrap();
         assert!(!licence.is_empty() && !licence.contains('/'), "{part}");
