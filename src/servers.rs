@@ -206,6 +206,7 @@ fn redis_options(
         limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes },
         bodies,
         answers,
+        pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
         clients: api.clients.clone(),
         sampler: api.sampler.clone(),

@@ -65,7 +65,8 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
     let registry = Registry::new();
     let metrics = RedisMetrics::register(&registry, RequestMetrics::register(&registry));
     let clients = Default::default();
-    let options = RedisOptions { limits, bodies, answers, port: 0, clients, sampler: None, metrics };
+    let options =
+        RedisOptions { limits, bodies, answers, pubsub_bytes: 1 << 20, port: 0, clients, sampler: None, metrics };
     RedisServer::new(node, options, &ListenOptions::default())
 }
 

@@ -132,6 +132,11 @@ pub const SETTINGS: &[Setting] = &[
         Some("67108864"),
         "Memory limit for large answers that HTTP and Redis clients have not read yet",
     ),
+    setting(
+        "max_pubsub_bytes",
+        Some("33554432"),
+        "Memory limit for subscriptions and for messages that subscribers have not read",
+    ),
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(

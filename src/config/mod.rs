@@ -69,6 +69,8 @@ pub struct Config {
     pub max_bodies_bytes: usize,
     /// How many bytes of large answers may wait for clients to read them.
     pub max_answers_bytes: usize,
+    /// How many bytes subscriptions and unread messages may take.
+    pub max_pubsub_bytes: usize,
     /// The disk reserve: if fewer bytes of the disk are free, the node refuses writes. 0 disables this.
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
@@ -202,6 +204,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
         max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
         max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
+        max_pubsub_bytes: values.limit("max_pubsub_bytes", 1 << 20..=1 << 36) as usize,
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
         cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),

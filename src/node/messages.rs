@@ -15,6 +15,9 @@ pub trait MessageSink: Send + Sync + 'static {
 
     /// Tells that messages may be missing, because the node has installed a state or a commit has failed.
     fn lose(&self);
+
+    /// Whether a subscription may match a keyspace notification.
+    fn has_event_subscribers(&self) -> bool;
 }
 
 /// Empty if the node has no Redis port.

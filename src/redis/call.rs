@@ -33,6 +33,8 @@ pub(super) struct ClientSession {
     pub(super) grant: Option<Arc<Grant>>,
     pub(super) watched: Option<Arc<Watchlist>>,
     pub(super) last_write: Option<Dot>,
+    /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
+    pub(super) subscriptions: [usize; 3],
     /// Set while a flush takes several ops: the last key that it has passed.
     pub(super) flushed_through: Option<Key>,
 }
@@ -54,6 +56,15 @@ pub(super) struct Watchlist {
 impl ClientSession {
     pub(super) fn new(id: u64, server: &ServerState) -> Self {
         Self { id, is_authenticated: server.options.clients.tokens().is_none(), ..Self::default() }
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscriptions != [0; 3]
+    }
+
+    /// Whether the client could not tell most replies from messages.
+    pub(super) fn only_listens(&self) -> bool {
+        self.is_subscribed() && self.resp == Resp::Two
     }
 }
 

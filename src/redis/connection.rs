@@ -18,6 +18,7 @@ use super::commands::{Flag, wait_for_peers};
 use super::error::{CommandError, Reach, Result, Shortage, coded, error};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory, ReplyMemory};
 use super::pipeline::{Pipeline, Step};
+use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::ReplyBuffer;
 use super::socket::Socket;
@@ -40,6 +41,8 @@ pub(super) struct RedisConnection<'a, S> {
     pipeline: Pipeline,
     writes: PipelineWrites,
     session: ClientSession,
+    /// While the session has subscriptions.
+    subscriber: Option<Subscriber<'a>>,
     /// Counts the pipeline and its steps.
     memory: CommandMemory<'a>,
     deadline: Option<Instant>,
@@ -54,6 +57,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             pipeline: Pipeline::new(server.options.limits.request_bytes),
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
+            subscriber: None,
             memory: CommandMemory::new(&server.options),
             deadline: None,
         }
@@ -120,7 +124,12 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
         let may_idle = self.session.is_authenticated && self.memory.is_within_allowance() && watches_little;
         self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
-        let arrival = self.socket.until(|socket| socket.has_ended || !socket.input.is_empty());
+        let arrival = async {
+            match &self.subscriber {
+                None => self.socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await,
+                Some(subscriber) => Box::pin(subscriber.send_until_input(&mut self.socket, &self.session)).await,
+            }
+        };
         match self.deadline {
             None => arrival.await.map(|()| true),
             Some(deadline) => timeout_at(deadline, arrival).await.map_or(Ok(false), |arrived| arrived.map(|()| true)),
@@ -142,6 +151,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     async fn run(&mut self, steps: Arc<Vec<Step>>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
         let (mut next, mut singly_until) = (0, 0);
         while next < steps.len() {
+            if let Some(subscriber) = &self.subscriber {
+                Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
+            }
             self.socket.until_room_for_replies().await?;
             if !self.wait_before(&steps[next], closing.as_mut()).await? {
                 self.refuse(&steps[next..=next], error("the node closes this connection, and has stopped waiting"));
@@ -197,14 +209,25 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             None => self.submit(steps, range, telemetry.trace()).await?,
         };
         telemetry.end(&outcome);
-        Ok(outcome.map(|BatchOutcome { finished, replies, session, dot, .. }| {
-            self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
-            if dot.is_some() {
-                self.writes = PipelineWrites::Ran;
-            }
-            self.send(&own[..finished], replies);
-            finished
-        }))
+        let BatchOutcome { finished, mut replies, session, dot, .. } = match outcome {
+            Ok(outcome) => outcome,
+            Err(error) => return Ok(Err(error)),
+        };
+        self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
+        if dot.is_some() {
+            self.writes = PipelineWrites::Ran;
+        }
+        if let [Step::Command(command)] = own
+            && command.spec.has(Flag::Subscribes)
+            && replies.errors.is_empty()
+        {
+            let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
+            replies = Box::pin(subscriber.change(command, &mut self.socket, &mut self.session)).await?;
+        }
+        self.subscriber.take_if(|_| !self.session.is_subscribed());
+        self.pipeline.only_listens = self.session.only_listens();
+        self.send(&own[..finished], replies);
+        Ok(Ok(finished))
     }
 
     /// Runs a batch. If it finds that it lacks room, it waits for that room and runs again.
@@ -214,6 +237,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         range: Range<usize>,
         trace: Option<TraceContext>,
     ) -> io::Result<Result<BatchOutcome>> {
+        if batch::writes(&steps[range.clone()]) {
+            self.server.broker.until_room().await;
+        }
         let (mut reply_memory, mut op_bytes) = (ReplyMemory::default(), 0);
         loop {
             let (server, session) = (self.server.clone(), self.session.clone());

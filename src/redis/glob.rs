@@ -1,4 +1,4 @@
-//! The patterns of `KEYS` and `SCAN`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they match bytes, and none is invalid.
+//! The patterns of `KEYS`, `SCAN` and `PSUBSCRIBE`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they match bytes, and none is invalid.
 
 use super::error::{Result, refusal};
 
@@ -16,6 +16,11 @@ impl<'a> Glob<'a> {
             return Err(refusal("ERR", format!("a pattern may have {MAX_PATTERN_BYTES} bytes")));
         }
         Ok(Self(pattern))
+    }
+
+    /// Takes a pattern that [`new`](Self::new) has accepted.
+    pub(super) fn checked(pattern: &'a [u8]) -> Self {
+        Self(pattern)
     }
 
     /// Returns the bytes with which all matches begin.

@@ -3,7 +3,7 @@
 //! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
-//! transaction of the node, and becomes one op.
+//! transaction of the node, and becomes one op. Messages travel in ops, too, and reach subscribers through [`pubsub`].
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
@@ -24,6 +24,7 @@ mod glob;
 mod memory;
 mod numbers;
 mod pipeline;
+mod pubsub;
 mod repeats;
 mod reply;
 mod socket;
@@ -43,6 +44,7 @@ use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::memory::Waitlists;
+use self::pubsub::Broker;
 use self::stats::ServerStats;
 use crate::budget::Budget;
 use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
@@ -74,6 +76,8 @@ pub struct RedisOptions {
     pub bodies: Arc<Budget>,
     /// For all replies in memory.
     pub answers: Arc<Budget>,
+    /// The limit for subscriptions and unread messages.
+    pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
     pub clients: ClientAccess,
@@ -92,6 +96,7 @@ struct ServerState {
     cursors: ScanCursors,
     scans: Semaphore,
     waitlists: Waitlists,
+    broker: Arc<Broker>,
     clients: ClientRegistry,
     stats: ServerStats,
     max_connections: usize,
@@ -104,12 +109,15 @@ struct ServerState {
 impl RedisServer {
     /// `listener` has the options with which the server will be served.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
+        let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
+        node.set_message_sink(broker.clone());
         Self(Arc::new(ServerState {
             node,
             options,
             cursors: ScanCursors::new(),
             scans: Semaphore::new(MAX_SCANS),
             waitlists: Waitlists::default(),
+            broker,
             clients: ClientRegistry::default(),
             stats: ServerStats::new(),
             max_connections: listener.max_connections,

@@ -14,6 +14,7 @@ const MAX_STEP_BYTES: usize = 256 << 10;
 /// A queued command counts at least so much towards the size of its transaction. This bounds their number, and so their memory.
 const MIN_QUEUED_BYTES: usize = 80;
 
+const ONLY_LISTENS: &str = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
 const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded because of previous errors.");
 
 /// A known command with a valid number of arguments.
@@ -56,18 +57,21 @@ struct OpenTransaction {
     memory_bytes: usize,
 }
 
+#[derive(Default)]
 pub(super) struct Pipeline {
     parser: Parser,
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
     last_command: Option<&'static str>,
+    /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
+    pub(super) only_listens: bool,
     /// Whether the connection ends after the steps that were returned.
     pub(super) has_ended: bool,
 }
 
 impl Pipeline {
     pub(super) fn new(request_bytes: usize) -> Self {
-        Self { parser: Parser::default(), transaction: None, request_bytes, last_command: None, has_ended: false }
+        Self { request_bytes, ..Self::default() }
     }
 
     /// Returns the memory of the commands that are not steps yet.
@@ -105,7 +109,8 @@ impl Pipeline {
                 Err(error) => self.end(error),
             };
             bytes += step.memory_bytes();
-            let is_last = matches!(&step, Step::Command(command) if command.spec.has(Flag::LogsOut));
+            let changes_parsing = |spec: &CommandSpec| spec.has(Flag::LogsOut) || spec.has(Flag::Subscribes);
+            let is_last = matches!(&step, Step::Command(command) if changes_parsing(command.spec));
             steps.push(step);
             if is_last {
                 break;
@@ -147,6 +152,9 @@ impl Pipeline {
         match &mut self.transaction {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}
+            _ if self.only_listens && !spec.has(Flag::Subscribes) && !matches!(spec.name, "ping" | "reset") => {
+                return Step::Fail(format!("Can't execute '{}': {ONLY_LISTENS}", spec.name).into());
+            }
             None if spec.has(Flag::Begins) => {
                 self.transaction = Some(OpenTransaction { commands: Some(Vec::new()), ..OpenTransaction::default() });
             }

@@ -157,7 +157,17 @@ impl ReplyBuffer {
         self.number(b'*', items);
     }
 
-    fn string(&mut self, kind: u8, bytes: &[u8]) {
+    /// Begins what the server sends unasked. RESP2 has only arrays for that.
+    pub(super) fn begin_push(&mut self, items: usize, resp: Resp) {
+        self.number(if resp == Resp::Three { b'>' } else { b'*' }, items);
+    }
+
+    /// The caller adds the bytes, and a line break.
+    pub(super) fn begin_string(&mut self, length: usize) {
+        self.number(b'$', length);
+    }
+
+    pub(super) fn string(&mut self, kind: u8, bytes: &[u8]) {
         self.number(kind, bytes.len());
         self.bytes.reserve(bytes.len() + 2);
         self.bytes.extend_from_slice(bytes);

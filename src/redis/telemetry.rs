@@ -26,6 +26,7 @@ use crate::requests::{RequestMetrics, SECONDS, is_sampled, trace_context};
 #[derive(Debug)]
 pub struct RedisMetrics {
     pub(super) shared: RequestMetrics,
+    pub(super) dropped_subscribers: IntCounterVec,
     commands: IntCounterVec,
     errors: IntCounterVec,
     durations: HistogramVec,
@@ -47,6 +48,12 @@ impl RedisMetrics {
         );
         Self {
             shared,
+            dropped_subscribers: counter(
+                "causeway_redis_dropped_subscribers_total",
+                "Subscribers that were disconnected because they missed messages.",
+                "reason",
+            )
+            .expect(UNIQUE),
             commands: counter("causeway_redis_commands_total", "Commands of the Redis protocol.", "command")
                 .expect(UNIQUE),
             errors: counter("causeway_redis_errors_total", "Error replies, by their first word.", "code")

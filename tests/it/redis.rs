@@ -15,6 +15,7 @@ mod http;
 mod info;
 mod key_names;
 mod node;
+mod pubsub;
 mod repeats;
 mod sizes;
 mod telemetry;

@@ -56,8 +56,12 @@ fn selected(call: &mut Call) -> Result<Vec<Arc<ClientEntry>>> {
     match (call.option().as_deref(), call.args.len()) {
         (None, _) => Ok(clients.all()),
         (Some("type"), 1) => match &*call.option().unwrap_or_default() {
-            "normal" => Ok(clients.all()),
-            "master" | "replica" | "slave" | "pubsub" => Ok(Vec::new()),
+            kind @ ("normal" | "pubsub") => {
+                let is_of_kind =
+                    |entry: &Arc<ClientEntry>| entry.activity().session.is_subscribed() == (kind == "pubsub");
+                Ok(clients.all().into_iter().filter(is_of_kind).collect())
+            }
+            "master" | "replica" | "slave" => Ok(Vec::new()),
             other => Err(format!("Unknown client type '{other}'").into()),
         },
         (Some("id"), count @ 1..) => {
@@ -86,22 +90,25 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
     Ok(Reply::Verbatim(lines))
 }
 
-/// The node has no subscriptions, no tracking, and no buffers of a fixed size, so their fields are constant.
+/// The node has no tracking, and no buffers of a fixed size, so their fields are constant.
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
-    let ClientSession { name, library, database, resp, grant, .. } = &activity.session;
+    let ClientSession {
+        name, library, database, resp, grant, subscriptions: [channels, patterns, shard_channels], ..
+    } = &activity.session;
     let ClientBuffers { input, incomplete, running, queued, output, output_chunks } = activity.buffers;
     let input = input + incomplete;
     let ClientLibrary { name: library, version } = library.as_deref().cloned().unwrap_or_default();
     let flags = match activity {
         ClientActivity { is_blocked: true, .. } => 'b',
         ClientActivity { queued: Some(_), .. } => 'x',
+        _ if activity.session.is_subscribed() => 'P',
         _ => 'N',
     };
     format!(
         "id={id} addr={remote} laddr={local} fd={descriptor} name={name} age={age} idle={idle} flags={flags} db={database} \
-         sub=0 psub=0 ssub=0 multi={multi} qbuf={input} qbuf-free=0 argv-mem={running} multi-mem={queued} obl=0 \
-         oll={output_chunks} omem={output} tot-mem={total} cmd={command} user={user} redir=-1 resp={resp} \
-         lib-name={library} lib-ver={version}\n",
+         sub={channels} psub={patterns} ssub={shard_channels} multi={multi} qbuf={input} qbuf-free=0 argv-mem={running} \
+         multi-mem={queued} obl=0 oll={output_chunks} omem={output} tot-mem={total} cmd={command} user={user} \
+         redir=-1 resp={resp} lib-name={library} lib-ver={version}\n",
         remote = endpoints.remote,
         local = endpoints.local,
         descriptor = endpoints.descriptor,

@@ -7,6 +7,7 @@ use super::server::REDIS_VERSION;
 use super::{COMMANDS, replication};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
+use crate::redis::pubsub::Topic;
 use crate::redis::reply::Reply;
 use crate::security::auth::Scope;
 use crate::types::KeyCount;
@@ -133,8 +134,13 @@ fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
     text.field("evicted_keys", 0);
     text.status("keyspace_hits", stats.hits.get());
     text.status("keyspace_misses", stats.misses.get());
-    text.field("pubsub_channels", 0);
-    text.field("pubsub_patterns", 0);
+    for (name, topic) in [
+        ("pubsub_channels", Topic::Channel),
+        ("pubsub_patterns", Topic::Pattern),
+        ("pubsubshard_channels", Topic::ShardChannel),
+    ] {
+        text.status(name, server.broker.registry().names(topic).len());
+    }
     text.status("total_error_replies", metrics.errors_by_code().values().sum::<u64>());
 }
 

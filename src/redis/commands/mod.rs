@@ -8,6 +8,7 @@ mod expiry;
 mod hashes;
 mod info;
 mod keys;
+mod pubsub;
 mod random;
 mod replication;
 mod scans;
@@ -65,6 +66,7 @@ enum Group {
     Sets,
     Scans,
     Transactions,
+    Messages,
     Connection,
     Server,
 }
@@ -120,6 +122,8 @@ pub(super) enum Flag {
     NotInMulti,
     /// May end the authentication, so the following commands are not parsed ahead.
     LogsOut,
+    /// Changes subscriptions, and so which commands may follow. Its function only checks the arguments.
+    Subscribes,
     /// Ends the connection.
     Closes,
 }
@@ -146,7 +150,10 @@ impl CommandSpec {
     /// Whether the command needs a batch of its own. A scan does, because it takes long. A command such as `SELECT` does,
     /// because the commands after it rely on it even if a write before it fails.
     pub(super) fn runs_alone(&self) -> bool {
-        self.access == Access::Scan || self.group == Group::Connection || self.has(Flag::Alone)
+        self.access == Access::Scan
+            || self.group == Group::Connection
+            || self.has(Flag::Alone)
+            || self.has(Flag::Subscribes)
     }
 
     /// Returns how many of the command's lookups count as hits or misses. A command for one key may look it up again.

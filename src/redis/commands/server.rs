@@ -79,15 +79,18 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
 fn describe(spec: &CommandSpec) -> Reply {
     let flag = match spec.access {
         Access::Open => Some("no_auth"),
+        _ if spec.group == Group::Messages => Some("pubsub"),
         Access::Keyless => None,
         Access::Read | Access::Scan => Some("readonly"),
         Access::Write | Access::Update => Some("write"),
     };
     let first_last_step: [i64; 3] = match spec.usage {
-        "key [key ...]" | "newkey key [key ...]" => [1, -1, 1],
+        "key [key ...]" | "newkey key [key ...]" | "shardchannel [shardchannel ...]" | "[shardchannel ...]" => {
+            [1, -1, 1]
+        }
         "key value [key value ...]" => [1, -1, 2],
         usage if usage.starts_with("key newkey") => [1, 2, 1],
-        usage if usage.starts_with("key") => [1, 1, 1],
+        usage if usage.starts_with("key") || usage.starts_with("shardchannel") => [1, 1, 1],
         _ => [0, 0, 0],
     };
     let head = [spec.name.into(), spec.arity.into(), Reply::Set(flag.into_iter().map(Reply::Status).collect())];
@@ -104,6 +107,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Hashes => "hash",
         Group::Sets => "set",
         Group::Transactions => "transactions",
+        Group::Messages => "pubsub",
         Group::Connection => "connection",
         Group::Server => "server",
     };

@@ -2,14 +2,14 @@
 
 use super::Access::{Keyless, Open, Read, Scan, Update, Write};
 use super::Flag::{
-    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, OnlyInMulti, WaitsForPeers,
+    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, OnlyInMulti, Subscribes, WaitsForPeers,
 };
-use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Scans, Server, Sets, Strings, Transactions};
+use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Messages, Scans, Server, Sets, Strings, Transactions};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::{
-    CommandSpec, client, command, counters, elements, expiry, hashes, info, keys, replication, scans, server, session,
-    sets, strings, transactions,
+    CommandSpec, client, command, counters, elements, expiry, hashes, info, keys, pubsub, replication, scans, server,
+    session, sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, Set};
 
@@ -139,6 +139,26 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Transactions, "unwatch", 1, Keyless, transactions::unwatch, "", "Forgets the watched keys"),
     command(Transactions, "wait", 3, Keyless, transactions::wait, "nodes milliseconds",
         "Waits until other nodes have this connection's writes on disk").with(&[Alone, WaitsForPeers]),
+
+    command(Messages, "publish", 3, Write, |call| pubsub::publish(call, false), "channel message",
+        "Sends a message to the subscribers of all nodes"),
+    command(Messages, "spublish", 3, Write, |call| pubsub::publish(call, true), "shardchannel message",
+        "Sends a message to a shard channel"),
+    command(Messages, "subscribe", -2, Read, pubsub::subscribe, "channel [channel ...]", "Listens to channels")
+        .with(&[Subscribes]),
+    command(Messages, "psubscribe", -2, Read, pubsub::psubscribe, "pattern [pattern ...]",
+        "Listens to the channels that match").with(&[Subscribes]),
+    command(Messages, "ssubscribe", -2, Read, pubsub::subscribe, "shardchannel [shardchannel ...]",
+        "Listens to shard channels").with(&[Subscribes]),
+    command(Messages, "unsubscribe", -1, Keyless, pubsub::unsubscribe, "[channel ...]", "Stops listening to channels")
+        .with(&[Subscribes]),
+    command(Messages, "punsubscribe", -1, Keyless, pubsub::unsubscribe, "[pattern ...]",
+        "Stops listening to patterns").with(&[Subscribes]),
+    command(Messages, "sunsubscribe", -1, Keyless, pubsub::unsubscribe, "[shardchannel ...]",
+        "Stops listening to shard channels").with(&[Subscribes]),
+    command(Messages, "pubsub", -2, Read, pubsub::pubsub,
+        "CHANNELS [pattern]|NUMSUB [channel ...]|NUMPAT|SHARDCHANNELS [pattern]|SHARDNUMSUB [channel ...]",
+        "Describes this node's subscriptions"),
 
     command(Connection, "hello", -1, Open, session::hello, "[2|3 [AUTH user token] [SETNAME name]]",
         "Chooses RESP2 or RESP3"),

@@ -184,6 +184,7 @@ fn from_resp3(frame: Frame3) -> Value {
             json!({"~": members})
         }
         Frame3::Map { data, .. } => data.into_iter().map(|(key, value)| (name(key), from_resp3(value))).collect(),
+        Frame3::Push { data, .. } => json!({">": Value::from_iter(data.into_iter().map(from_resp3))}),
         Frame3::Null => "_".into(),
         other => panic!("no command has such a reply: {other:?}"),
     }

@@ -1,5 +1,7 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
+mod pubsub;
+
 use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -153,8 +155,9 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses this one, too.
-    assert_eq!(Vec::from_iter(all.difference(&succeeded)), ["readonly"]);
+    // Redis refuses `READONLY`, too. Subscriptions have a test of their own.
+    let missing = all.difference(&succeeded).filter(|name| !name.ends_with("subscribe"));
+    assert_eq!(Vec::from_iter(missing), ["readonly"]);
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@ use super::client::{Client, assert_error, encode, is_error};
 const MIB: usize = 1 << 20;
 /// The defaults of `CAUSEWAY_MAX_BODIES_BYTES` and `CAUSEWAY_MAX_ANSWERS_BYTES`.
 const BUDGETS: usize = (96 + 64) * MIB;
+/// The default of `CAUSEWAY_MAX_PUBSUB_BYTES`.
+const PUBSUB_BYTES: usize = 32 * MIB;
 const CONNECTION_BYTES: usize = 128 << 10;
 const IDLE_CONNECTION_BYTES: usize = 12 << 10;
 const PROBES: usize = 100;
@@ -177,4 +179,35 @@ async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
         }
         Vec::new()
     });
+}
+
+#[tokio::test]
+#[ignore = "a flood"]
+async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
+    const READERS: usize = 10_000;
+    const DEAF: usize = 100;
+    let _turn = TURN.lock().await;
+    assert!(causeway::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
+    let (cluster, ports) = super::cluster(&[]).await;
+    let subscribe = |channel: String| {
+        let mut client = Client::connect(ports[1]);
+        client.call(&format!("SUBSCRIBE {channel}"));
+        client
+    };
+    let (before, times_away) = (cluster.nodes[1].most_memory(), cluster.times_away());
+    let mut readers: Vec<_> = (0..READERS).map(|_| subscribe("news".to_owned())).collect();
+    let _deaf: Vec<_> = (0..DEAF).map(|number| subscribe(format!("bulk{}", number % 10))).collect();
+    let (mut publisher, bulk) = (Client::connect(ports[0]), "b".repeat(MIB));
+    for round in 0..20 {
+        (0..10).for_each(|channel| drop(publisher.call(&format!("PUBLISH bulk{channel} {bulk}"))));
+        publisher.call(&format!("PUBLISH news {round}"));
+        readers.iter_mut().for_each(|reader| assert_eq!(reader.reply()[2], round.to_string()));
+    }
+    let slow = r#"causeway_redis_dropped_subscribers_total{reason="slow"}"#;
+    assert_eq!(cluster.api(1).metric(slow).await, Some(DEAF as f64));
+    let growth = cluster.nodes[1].most_memory() - before;
+    let max_growth = BUDGETS + PUBSUB_BYTES + READERS * IDLE_CONNECTION_BYTES;
+    eprintln!("subscribers: +{} of {} MiB", growth / MIB, max_growth / MIB);
+    assert!(growth <= max_growth, "memory grew by {growth} bytes");
+    assert_eq!(cluster.times_away(), times_away);
 }

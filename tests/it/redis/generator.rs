@@ -27,6 +27,7 @@ const FORMS: &str = "
     sscan G 0|0|x count 999 [match+P|count+0|count+x|type+set], sadd urn Q Q [Q], spop+urn|spop+urn+2|scard+urn,
     rename|renamenx G G, copy G G [replace|db+D], move G D, expire G S, type|ttl|del G,
     dbsize|randomkey|time|role|readonly|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
+    publish|spublish K V,
     wait+0+0|wait+x+0|wait+0+-1|wait+0+x|auth+default+x|nothing+a+b";
 
 /// Commands that never follow a `WATCH`. If they add a member that exists, only the node takes that for a change.
@@ -35,7 +36,7 @@ const ADDING_FORMS: &str = "sadd G E [E], sadd G E E E [E], sadd G E, smove G G 
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
     hello 2|3|3|4|x [setname+n|auth+default+x], hello|reset|exec|discard, client getname|id|setname+V,
-    config get databases|timeout|maxmemory-p?licy, command+count|info+cluster";
+    config get databases|timeout|maxmemory-p?licy, command+count|info+cluster|pubsub+numpat";
 
 /// Keys that are stored under another name, and text that looks like such a name.
 const UNUSUAL_KEYS: [&str; 6] = [EMPTY, BINARY, "db1/a", "\u{1a}empty", "db1\u{1a}2Fa", "a\u{1a}"];

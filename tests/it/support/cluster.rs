@@ -120,6 +120,11 @@ impl Cluster {
         );
     }
 
+    /// Returns how often a node has found a peer away.
+    pub(crate) fn times_away(&self) -> usize {
+        self.nodes.iter().map(|node| node.log().matches(" is away").count()).sum()
+    }
+
     pub(crate) fn api(&self, node: usize) -> &Api {
         &self.nodes[node].api
     }

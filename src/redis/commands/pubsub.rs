@@ -1,0 +1,70 @@
+//! Publishing, and questions about subscriptions. For `SUBSCRIBE` and its kin, these functions only check the arguments:
+//! the [connection](crate::redis::pubsub::Subscriber) carries them out.
+
+use super::server::subcommand_error;
+use crate::redis::call::Call;
+use crate::redis::error::{Result, error};
+use crate::redis::glob::Glob;
+use crate::redis::pubsub::Topic;
+use crate::redis::reply::{OK, Reply};
+use crate::types::Message;
+
+pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
+    let message = Message { channel: call.bytes()?.into(), payload: call.bytes()?.into(), is_sharded };
+    call.check_covered(text_of(&message.channel), "the channel")?;
+    let deliveries = call.server.broker.registry().deliveries_of(&message);
+    call.keys.publish(message)?;
+    Ok(deliveries.into())
+}
+
+pub(super) fn subscribe(call: &mut Call) -> Result<Reply> {
+    unsubscribe(call)?;
+    call.args.clone().try_for_each(|channel| call.check_covered(text_of(channel), "the channel")).map(|()| OK)
+}
+
+pub(super) fn psubscribe(call: &mut Call) -> Result<Reply> {
+    unsubscribe(call)?;
+    for pattern in call.args.clone() {
+        call.check_covered(text_of(&Glob::new(pattern)?.prefix()), "all channels with the prefix")?;
+    }
+    Ok(OK)
+}
+
+pub(super) fn unsubscribe(call: &mut Call) -> Result<Reply> {
+    if call.transaction.is_some() {
+        return Err(error("subscriptions can't be changed in a transaction"));
+    }
+    call.check_key_count(call.args.len()).map(|()| OK)
+}
+
+pub(super) fn pubsub(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.bytes()?;
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"channels", 0 | 1) => channels(call, Topic::Channel),
+        (b"shardchannels", 0 | 1) => channels(call, Topic::ShardChannel),
+        (b"numsub", _) => numbers(call, Topic::Channel),
+        (b"shardnumsub", _) => numbers(call, Topic::ShardChannel),
+        (b"numpat", 0) => Ok(call.server.broker.registry().names(Topic::Pattern).len().into()),
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+fn channels(call: &mut Call, topic: Topic) -> Result<Reply> {
+    let (pattern, registry) = (call.args.next().map_or(Ok(Glob::ALL), Glob::new)?, call.server.broker.registry());
+    Ok(Reply::array(registry.names(topic).filter(|name| call.covers(text_of(name)) && pattern.matches(name)).cloned()))
+}
+
+fn numbers(call: &mut Call, topic: Topic) -> Result<Reply> {
+    call.check_key_count(call.args.len())?;
+    let (registry, mut parts) = (call.server.broker.registry(), Vec::new());
+    for channel in call.args.clone() {
+        call.check_covered(text_of(channel), "the channel")?;
+        parts.extend([channel.into(), registry.subscribers_of(topic, channel).into()]);
+    }
+    Ok(Reply::Array(parts))
+}
+
+/// Returns the beginning of a name that is text. The prefixes of tokens are text, so the rest does not matter to them.
+fn text_of(name: &[u8]) -> &str {
+    name.utf8_chunks().next().map_or("", |chunk| chunk.valid())
+}

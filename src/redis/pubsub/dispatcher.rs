@@ -1,0 +1,184 @@
+//! The thread that puts messages into mailboxes, and changes the registry.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, mpsc};
+
+use prometheus::IntCounterVec;
+use tokio::sync::oneshot;
+
+use super::mailbox::{Delivery, Mailbox, MessageRun};
+use super::registry::{Name, Registry, Topic};
+use super::{BrokerState, memory_bytes};
+use crate::budget::{Budget, Lease};
+use crate::types::Message;
+
+/// The messages of consecutive ops are delivered together, up to about this size. A run then costs a subscriber little
+/// more than one message.
+const RUN_BYTES: usize = 64 << 10;
+
+pub(super) enum Job {
+    /// With their lease in the broker's queue.
+    Deliver(Vec<Message>, Lease),
+    Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, NoRoom>>),
+    /// Ends the subscriptions of the connection with this id.
+    Leave(u64),
+    /// Disconnects all subscribers, for this reason.
+    DropAll(&'static str),
+}
+
+pub(super) struct SubscriptionChange {
+    pub(super) mailbox: Arc<Mailbox>,
+    pub(super) topic: Topic,
+    pub(super) subscribes: bool,
+    /// If empty, all that the connection has.
+    pub(super) names: Vec<Name>,
+}
+
+pub(super) struct ChangeOutcome {
+    /// Each name, with the connection's numbers of subscriptions after its change.
+    pub(super) steps: Vec<(Name, [usize; 3])>,
+    /// The number of the last run before the change.
+    pub(super) last_run: u64,
+}
+
+/// Subscriptions may take so many bytes.
+pub(super) struct NoRoom(pub(super) usize);
+
+pub(super) struct Dispatcher {
+    shared: Arc<BrokerState>,
+    /// Counts the runs that some mailbox has. The subscriptions share its limit.
+    unread: Arc<Budget>,
+    last_run: u64,
+    dropped: IntCounterVec,
+}
+
+impl Dispatcher {
+    pub(super) fn new(shared: Arc<BrokerState>, max_bytes: usize, dropped: IntCounterVec) -> Self {
+        for reason in ["slow", "backlog", "gap"] {
+            dropped.with_label_values(&[reason]);
+        }
+        Self { shared, unread: Budget::new(max_bytes), last_run: 0, dropped }
+    }
+
+    pub(super) fn run(mut self, jobs: &mpsc::Receiver<Job>) {
+        for job in (Jobs { receiver: jobs, next: None }) {
+            match job {
+                Job::Deliver(messages, _queued) => {
+                    let same = |a: &Message, b: &Message| (a.is_sharded, &a.channel) == (b.is_sharded, &b.channel);
+                    messages.chunk_by(same).for_each(|run| self.deliver(run));
+                }
+                Job::Change(change, reply) => drop(reply.send(self.change(change))),
+                Job::Leave(id) => self.change_registry(|registry| registry.remove_all(id)),
+                Job::DropAll(reason) => {
+                    let all: Vec<_> = self.shared.registry().mailboxes().cloned().collect();
+                    all.iter().for_each(|mailbox| mailbox.close());
+                    self.forget(&all, reason);
+                }
+            }
+        }
+    }
+
+    /// Delivers messages of one channel.
+    fn deliver(&mut self, messages: &[Message]) {
+        let registry = self.shared.registry();
+        let audiences: Vec<_> = registry.audiences_of(&messages[0]).collect();
+        // A subscriber with two matching subscriptions gets each message twice in a row.
+        if audiences.len() > 1 && messages.len() > 1 {
+            drop(audiences);
+            drop(registry);
+            return messages.chunks(1).for_each(|message| self.deliver(message));
+        }
+        // A mailbox may have twice the room that it needs.
+        let places = audiences.iter().map(|(_, audience)| 2 * audience.len() * size_of::<Delivery>());
+        let mut _memory = self.unread.lease(0);
+        _memory.resize(messages.iter().map(memory_bytes).chain(places).sum());
+        self.last_run += 1;
+        let run = Arc::new(MessageRun { number: self.last_run, messages: messages.to_vec(), _memory });
+        for (pattern, audience) in audiences {
+            let delivery = || Delivery { run: run.clone(), pattern: pattern.cloned() };
+            audience.values().for_each(|mailbox| mailbox.push(delivery()));
+        }
+        drop((run, registry));
+        self.drop_slow_subscribers();
+    }
+
+    /// Disconnects the subscribers that are furthest behind, until the limit holds.
+    fn drop_slow_subscribers(&self) {
+        let registry = self.shared.registry();
+        let is_over_limit = || registry.bytes + self.unread.used() > self.unread.limit();
+        if !is_over_limit() {
+            return;
+        }
+        let with_oldest = |mailbox: &Arc<Mailbox>| Some((mailbox.numbers().ok()??.0, mailbox.clone()));
+        let mut behind: Vec<_> = registry.mailboxes().filter_map(with_oldest).collect();
+        behind.sort_unstable_by_key(|(oldest, _)| *oldest);
+        let slow = behind.into_iter().take_while(|(oldest, _)| *oldest < self.last_run && is_over_limit());
+        let slow: Vec<_> = slow.map(|(_, mailbox)| mailbox).inspect(|mailbox| mailbox.close()).collect();
+        drop(registry);
+        self.forget(&slow, "slow");
+    }
+
+    fn forget(&self, closed: &[Arc<Mailbox>], reason: &'static str) {
+        if !closed.is_empty() {
+            tracing::warn!(subscribers = closed.len(), reason, "subscribers were disconnected: they missed messages");
+            self.dropped.with_label_values(&[reason]).inc_by(closed.len() as u64);
+            self.change_registry(|registry| closed.iter().for_each(|mailbox| registry.remove_all(mailbox.id)));
+        }
+    }
+
+    fn change(&self, change: SubscriptionChange) -> Result<ChangeOutcome, NoRoom> {
+        let (SubscriptionChange { mailbox, topic, subscribes, names }, limit) = (change, self.unread.limit() / 2);
+        self.change_registry(|registry| {
+            let names = if names.is_empty() { registry.names_of(mailbox.id, topic) } else { names };
+            if subscribes && registry.bytes + names.iter().map(|name| Registry::bytes_of(name)).sum::<usize>() > limit {
+                return Err(NoRoom(limit));
+            }
+            let step = |name| {
+                if subscribes {
+                    registry.add(&mailbox, topic, &name)
+                } else {
+                    registry.remove(mailbox.id, topic, &name)
+                }
+                (name, registry.counts(mailbox.id))
+            };
+            Ok(ChangeOutcome { steps: names.into_iter().map(step).collect(), last_run: self.last_run })
+        })
+    }
+
+    fn change_registry<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
+        let mut registry = self.shared.registry.write().unwrap_or_else(PoisonError::into_inner);
+        let result = change(&mut registry);
+        self.shared.has_subscribers.store(registry.mailboxes().len() > 0, Ordering::Release);
+        self.shared.has_event_subscribers.store(registry.event_names > 0, Ordering::Release);
+        result
+    }
+}
+
+/// Joins the messages of consecutive jobs, so that runs are long under load.
+struct Jobs<'a> {
+    receiver: &'a mpsc::Receiver<Job>,
+    next: Option<Job>,
+}
+
+impl Iterator for Jobs<'_> {
+    type Item = Job;
+
+    fn next(&mut self) -> Option<Job> {
+        let mut job = self.next.take().or_else(|| self.receiver.recv().ok())?;
+        while let Job::Deliver(messages, lease) = &mut job
+            && lease.counted() < RUN_BYTES
+        {
+            match self.receiver.try_recv().ok() {
+                Some(Job::Deliver(more, own)) => {
+                    messages.extend(more);
+                    lease.grow(own.counted());
+                }
+                other => {
+                    self.next = other;
+                    break;
+                }
+            }
+        }
+        Some(job)
+    }
+}

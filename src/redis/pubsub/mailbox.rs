@@ -1,0 +1,130 @@
+//! The messages that a subscriber has not been sent yet. All mailboxes share one copy of each.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use super::registry::{Name, Topic};
+use crate::budget::Lease;
+use crate::redis::memory::ALLOWANCE_BYTES;
+use crate::redis::reply::{ReplyBuffer, Resp};
+use crate::types::Message;
+
+/// Consecutive messages of one channel.
+pub(super) struct MessageRun {
+    /// Counts up over all runs of the node.
+    pub(super) number: u64,
+    /// At least one.
+    pub(super) messages: Vec<Message>,
+    /// Counts the messages, and their places in all mailboxes.
+    pub(super) _memory: Lease,
+}
+
+pub(super) struct Delivery {
+    pub(super) run: Arc<MessageRun>,
+    pub(super) pattern: Option<Name>,
+}
+
+pub(super) struct Mailbox {
+    /// The id of the connection.
+    pub(super) id: u64,
+    /// Notified when the mailbox stops being empty, and when it is closed.
+    pub(super) changed: Notify,
+    content: Mutex<MailboxContent>,
+}
+
+#[derive(Default)]
+struct MailboxContent {
+    deliveries: VecDeque<Delivery>,
+    /// The next message of the first delivery, and how much of its payload was taken.
+    message: usize,
+    offset: usize,
+    is_closed: bool,
+}
+
+/// The subscriber has missed messages.
+pub(super) struct MailboxClosed;
+
+impl Mailbox {
+    pub(super) fn new(id: u64) -> Arc<Self> {
+        Arc::new(Self { id, changed: Notify::new(), content: Mutex::default() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, MailboxContent> {
+        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn push(&self, delivery: Delivery) {
+        let mut content = self.lock();
+        if content.is_closed {
+            return;
+        }
+        content.deliveries.push_back(delivery);
+        if content.deliveries.len() == 1 {
+            drop(content);
+            self.changed.notify_one();
+        }
+    }
+
+    pub(super) fn close(&self) {
+        *self.lock() = MailboxContent { is_closed: true, ..MailboxContent::default() };
+        self.changed.notify_one();
+    }
+
+    /// Returns the numbers of the first and the last run, unless the mailbox is empty.
+    pub(super) fn numbers(&self) -> Result<Option<(u64, u64)>, MailboxClosed> {
+        let content = self.lock();
+        let ends = content.deliveries.front().zip(content.deliveries.back());
+        if content.is_closed {
+            Err(MailboxClosed)
+        } else {
+            Ok(ends.map(|(one, last)| (one.run.number, last.run.number)))
+        }
+    }
+
+    /// Takes the next few KiB of the runs up to a number, encoded. They may end in the middle of a message.
+    pub(super) fn take(&self, through: u64, resp: Resp) -> Vec<u8> {
+        let (mut guard, mut output) = (self.lock(), ReplyBuffer::new(usize::MAX));
+        let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
+        let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
+        while has_room(&output)
+            && let Some(delivery) = deliveries.front().filter(|delivery| delivery.run.number <= through)
+        {
+            let head = delivery.head(resp);
+            while has_room(&output)
+                && let Some(Message { payload, .. }) = delivery.run.messages.get(*message)
+            {
+                if *offset == 0 {
+                    output.bytes.extend_from_slice(&head);
+                    output.begin_string(payload.len());
+                }
+                let end = payload.len().min(*offset + ALLOWANCE_BYTES);
+                output.bytes.extend_from_slice(&payload[*offset..end]);
+                *offset = end;
+                if end == payload.len() {
+                    output.bytes.extend_from_slice(b"\r\n");
+                    (*message, *offset) = (*message + 1, 0);
+                }
+            }
+            if *message == delivery.run.messages.len() {
+                deliveries.pop_front();
+                *message = 0;
+            }
+        }
+        deliveries.shrink_to(4 * deliveries.len().max(1));
+        output.bytes
+    }
+}
+
+impl Delivery {
+    /// Returns the bytes before each payload.
+    fn head(&self, resp: Resp) -> Vec<u8> {
+        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new(usize::MAX));
+        let topic = if self.pattern.is_some() { Topic::Pattern } else { Topic::of(first) };
+        head.begin_push(3 + usize::from(self.pattern.is_some()), resp);
+        head.string(b'$', [b"message".as_slice(), b"pmessage", b"smessage"][topic as usize]);
+        self.pattern.iter().chain([&first.channel]).for_each(|name| head.string(b'$', name));
+        head.bytes
+    }
+}

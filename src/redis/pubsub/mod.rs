@@ -1,0 +1,109 @@
+//! Publish and subscribe. `docs/messages.md` describes them for users.
+//!
+//! A message travels in an op, and the node hands it to the [`Broker`] when that op is visible. The broker's own thread,
+//! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.
+//! The connection of a [`Subscriber`] takes it from there.
+//!
+//! Invariants:
+//! - Changes of subscriptions pass through the same queue as messages. So a subscriber gets exactly the messages that
+//!   became visible between its `SUBSCRIBE` and its `UNSUBSCRIBE`.
+//! - A subscriber misses none of these without being disconnected.
+//! - No subscriber makes the node or another subscriber wait.
+
+mod dispatcher;
+mod mailbox;
+mod registry;
+mod subscriber;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, mpsc};
+use std::thread;
+
+use prometheus::IntCounterVec;
+
+use self::dispatcher::{Dispatcher, Job};
+pub(super) use self::registry::{Registry, Topic};
+pub(super) use self::subscriber::Subscriber;
+use crate::budget::{Budget, Waitlist};
+use crate::node::MessageSink;
+use crate::types::Message;
+
+/// Clients' writes wait while the dispatcher has more messages than this ahead of it.
+const USUAL_QUEUE_BYTES: usize = 256 << 10;
+/// The memory of a message, without its channel and its payload.
+const MESSAGE_BYTES: usize = 96;
+
+pub(super) struct Broker {
+    jobs: mpsc::Sender<Job>,
+    shared: Arc<BrokerState>,
+    /// Counts the messages in `jobs`.
+    queue: Arc<Budget>,
+    writers: Waitlist,
+}
+
+/// What only the dispatcher changes.
+#[derive(Default)]
+struct BrokerState {
+    registry: RwLock<Registry>,
+    has_subscribers: AtomicBool,
+    has_event_subscribers: AtomicBool,
+}
+
+impl BrokerState {
+    fn registry(&self) -> RwLockReadGuard<'_, Registry> {
+        self.registry.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Broker {
+    /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
+    pub(super) fn start(max_bytes: usize, dropped: IntCounterVec) -> Arc<Self> {
+        let ((jobs, taken), shared) = (mpsc::channel(), Arc::<BrokerState>::default());
+        let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
+        // The thread ends when the broker is dropped.
+        let thread = thread::Builder::new().name("publish".to_owned()).spawn(move || dispatcher.run(&taken));
+        thread.expect("a starting node can create threads");
+        Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), writers: Waitlist::default() })
+    }
+
+    pub(super) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
+        self.shared.registry()
+    }
+
+    /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.
+    pub(super) async fn until_room(&self) {
+        let has_room = || (self.queue.used() <= USUAL_QUEUE_BYTES).then_some(());
+        if has_room().is_none() {
+            self.writers.until(has_room).await;
+        }
+    }
+
+    fn send(&self, job: Job) {
+        // If the dispatcher has panicked, dropping the job ends the connection that waits for it.
+        let _ = self.jobs.send(job);
+    }
+}
+
+impl MessageSink for Broker {
+    fn deliver(&self, messages: &[Message]) {
+        if !self.shared.has_subscribers.load(Ordering::Acquire) {
+            return;
+        }
+        match self.queue.try_lease(messages.iter().map(memory_bytes).sum()) {
+            Some(lease) => self.send(Job::Deliver(messages.to_vec(), lease)),
+            None => self.send(Job::DropAll("backlog")),
+        }
+    }
+
+    fn lose(&self) {
+        self.send(Job::DropAll("gap"));
+    }
+
+    fn has_event_subscribers(&self) -> bool {
+        self.shared.has_event_subscribers.load(Ordering::Acquire)
+    }
+}
+
+fn memory_bytes(message: &Message) -> usize {
+    MESSAGE_BYTES + message.channel.len() + message.payload.len()
+}

@@ -1,0 +1,138 @@
+//! The side of a connection that has subscribed: it changes its subscriptions, and moves messages to its socket.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::oneshot;
+
+use super::dispatcher::{ChangeOutcome, Job, NoRoom, SubscriptionChange};
+use super::mailbox::Mailbox;
+use super::registry::Topic;
+use crate::redis::ServerState;
+use crate::redis::call::ClientSession;
+use crate::redis::error::refusal;
+use crate::redis::pipeline::Invocation;
+use crate::redis::reply::ReplyBuffer;
+use crate::redis::socket::Socket;
+use crate::security::auth::Grant;
+
+/// Its subscriptions end when it is dropped.
+pub(in crate::redis) struct Subscriber<'a> {
+    server: &'a ServerState,
+    mailbox: Arc<Mailbox>,
+    /// The token that allowed the subscriptions.
+    grant: Option<Arc<Grant>>,
+}
+
+impl<'a> Subscriber<'a> {
+    pub(in crate::redis) fn new(server: &'a ServerState, session: &ClientSession) -> Self {
+        Self { server, mailbox: Mailbox::new(session.id), grant: session.grant.clone() }
+    }
+
+    /// Carries out a command such as `SUBSCRIBE` or `PUNSUBSCRIBE`, whose arguments were checked. Sends the messages from
+    /// before it, and returns its replies.
+    pub(in crate::redis) async fn change(
+        &self,
+        Invocation { spec, raw }: &Invocation,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        session: &mut ClientSession,
+    ) -> io::Result<ReplyBuffer> {
+        let ((topic, subscribes), (reply, outcome)) = (change_of(spec.name), oneshot::channel());
+        let (mailbox, names) = (self.mailbox.clone(), raw.words().skip(1).map(Into::into).collect());
+        self.server.broker.send(Job::Change(SubscriptionChange { mailbox, topic, subscribes, names }, reply));
+        let mut replies = ReplyBuffer::new(usize::MAX);
+        let ChangeOutcome { steps, last_run } = match outcome.await.map_err(io::Error::other)? {
+            Ok(outcome) => outcome,
+            Err(NoRoom(limit)) => {
+                let message = format!("over the limit of {limit} bytes of subscriptions (CAUSEWAY_MAX_PUBSUB_BYTES)");
+                replies.push_error(&refusal("OOM", message));
+                return Ok(replies);
+            }
+        };
+        self.send_through(last_run, socket, session).await?;
+        let nameless = steps.is_empty().then_some((None, session.subscriptions));
+        for (name, counts) in steps.into_iter().map(|(name, counts)| (Some(name), counts)).chain(nameless) {
+            let [channels, patterns, shard_channels] = counts;
+            let count = if topic == Topic::ShardChannel { shard_channels } else { channels + patterns };
+            replies.begin_push(3, session.resp);
+            for part in [spec.name.into(), name.into(), count.into()] {
+                replies.push(&part, session.resp).map_err(|error| io::Error::other(error.message))?;
+            }
+            session.subscriptions = counts;
+        }
+        Ok(replies)
+    }
+
+    /// Sends the messages that have arrived. A reply may follow, because no message is half sent.
+    pub(in crate::redis) async fn send_arrived(
+        &self,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        session: &ClientSession,
+    ) -> io::Result<()> {
+        let Some((_, last)) = self.waiting(session)? else { return Ok(()) };
+        self.send_through(last, socket, session).await
+    }
+
+    async fn send_through(
+        &self,
+        last_run: u64,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        session: &ClientSession,
+    ) -> io::Result<()> {
+        while self.waiting(session)?.is_some_and(|(first, _)| first <= last_run) {
+            tokio::select! {
+                biased;
+                written = socket.until(|socket| socket.output.is_empty()) => written?,
+                () = self.mailbox.changed.notified() => continue,
+            }
+            socket.output.push(self.mailbox.take(last_run, session.resp));
+        }
+        Ok(())
+    }
+
+    /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
+    pub(in crate::redis) async fn send_until_input(
+        &self,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        session: &ClientSession,
+    ) -> io::Result<()> {
+        while !socket.has_input().await? && !socket.has_ended {
+            if self.waiting(session)?.is_some() && socket.output.is_empty() {
+                socket.output.push(self.mailbox.take(u64::MAX, session.resp));
+            }
+            let has_more = self.waiting(session)?.is_some();
+            tokio::select! {
+                biased;
+                moved = socket.until(|it| it.has_ended || !it.input.is_empty() || (has_more && it.output.is_empty())) => moved?,
+                () = self.mailbox.changed.notified() => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the numbers of the first and the last run that wait. Fails if the connection must end, because it has
+    /// missed messages or may not get these.
+    fn waiting(&self, session: &ClientSession) -> io::Result<Option<(u64, u64)>> {
+        let stands = |grant: &Arc<Grant>| self.server.options.clients.stands(grant);
+        let is_allowed = || self.grant == session.grant && self.grant.as_ref().is_none_or(stands);
+        let numbers = self.mailbox.numbers().ok().filter(|numbers| numbers.is_none() || is_allowed());
+        numbers.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
+    }
+}
+
+impl Drop for Subscriber<'_> {
+    fn drop(&mut self) {
+        self.mailbox.close();
+        self.server.broker.send(Job::Leave(self.mailbox.id));
+    }
+}
+
+/// Returns the topic of a command, and whether it subscribes.
+fn change_of(command: &str) -> (Topic, bool) {
+    match command {
+        "subscribe" | "unsubscribe" => (Topic::Channel, command == "subscribe"),
+        "psubscribe" | "punsubscribe" => (Topic::Pattern, command == "psubscribe"),
+        _ => (Topic::ShardChannel, command == "ssubscribe"),
+    }
+}
