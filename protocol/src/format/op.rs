@@ -51,7 +51,7 @@ struct OpDto<'a> {
     #[n(7)]
     request: Option<(Wide, Vec<Wide>)>,
     #[b(8)]
-    publication: Option<(u64, List<'a, Message>)>,
+    publication: Option<(Option<u64>, List<'a, Message>)>,
 }
 
 #[derive(Decode)]
@@ -150,7 +150,10 @@ impl<'a> From<&'a Op> for OpDto<'a> {
             request: op.request.as_deref().map(|RequestRecord { hash, sums }| {
                 (hash.to_be_bytes().into(), sums.iter().map(|sum| sum.to_be_bytes().into()).collect())
             }),
-            publication: op.publication.as_deref().map(|Publication { at, messages }| (at.0, List::Borrowed(messages))),
+            publication: op
+                .publication
+                .as_deref()
+                .map(|Publication { at, messages }| (at.map(|at| at.0), List::Borrowed(messages))),
         }
     }
 }
@@ -176,7 +179,7 @@ impl From<OpDto<'_>> for Op {
             }),
             publication: dto
                 .publication
-                .map(|(at, messages)| Box::new(Publication { at: WallMs(at), messages: messages.into_vec() })),
+                .map(|(at, messages)| Box::new(Publication { at: at.map(WallMs), messages: messages.into_vec() })),
         }
     }
 }
@@ -280,16 +283,16 @@ fn problem(op: &Op) -> Option<&'static str> {
     if op.deps.iter().any(|dep| dep.origin == op.dot.origin) {
         return Some("it depends on its own origin");
     }
-    let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
-    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol() > MinProtocol::V1).then(adds);
-    if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
-        return Some("its record of the request does not match its entries");
-    }
     if op.publication.is_some() && op.messages().is_empty() {
         return Some("its list of messages is empty");
     }
     if op.publication.is_some() && op.idempotency_key.is_some() {
         return Some("it has messages and an idempotency key");
+    }
+    let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
+    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol() > MinProtocol::V1).then(adds);
+    if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
+        return Some("its record of the request does not match its entries");
     }
     entries_problem(op)
 }

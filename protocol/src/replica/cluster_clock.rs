@@ -33,12 +33,6 @@ impl ClusterTime {
     pub fn at(self, mono: MonoMs) -> WallMs {
         WallMs(mono.0.saturating_add_signed(self.offset_ms))
     }
-
-    /// Whether cluster time follows this node's own clock, although the peers that it has heard disagree with that clock.
-    pub(super) fn is_disputed(self) -> bool {
-        // The median of two clocks is halfway between them.
-        !self.is_agreed && self.own_skew_ms.unsigned_abs() > CLOCK_AGREEMENT_MS / 2
-    }
 }
 
 /// The members' wall clocks, each as its offset from this process's monotonic clock.
@@ -62,6 +56,12 @@ impl ClusterClock {
 
     pub(super) fn time(&self) -> ClusterTime {
         self.time
+    }
+
+    /// Whether cluster time follows this node's own clock, although it has heard peers and none agrees with that clock.
+    pub(super) fn is_disputed(&self) -> bool {
+        let distances = self.peers.iter().flatten().map(|peer| peer.offset_ms.abs_diff(self.time.offset_ms));
+        !self.time.is_agreed && distances.min().is_some_and(|nearest| nearest > CLOCK_AGREEMENT_MS)
     }
 
     pub(super) fn read_own(&mut self, now: Now) {

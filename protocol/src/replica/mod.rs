@@ -349,6 +349,11 @@ impl Replica {
         self.cluster_clock.time().at(self.now.mono)
     }
 
+    /// Returns cluster time, unless it is [disputed](ClusterClock::is_disputed).
+    fn undisputed_time(&self) -> Option<WallMs> {
+        (!self.cluster_clock.is_disputed()).then(|| self.cluster_time())
+    }
+
     /// Returns when the replica needs an [`Input::Tick`], unless another input comes first. `None`: it needs none.
     pub fn due(&self) -> Option<MonoMs> {
         let due = self.links.iter().map(Link::due).chain(self.duplicate_ids.due()).min();

@@ -33,7 +33,8 @@ pub struct Op {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
     /// The cluster time at which they were published. The op's `hlc` follows a single clock, which may be wrong.
-    pub at: WallMs,
+    /// `None` if the publisher had reason to doubt its time: such messages are never late.
+    pub at: Option<WallMs>,
     /// At least one.
     pub messages: Vec<Message>,
 }

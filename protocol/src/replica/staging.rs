@@ -231,9 +231,8 @@ impl Replica {
 
     /// Whether an op has messages that are too old. A node that can't trust its time delivers them.
     fn is_late(&self, op: &Op) -> bool {
-        let Some(publication) = &op.publication else { return false };
-        let age_ms = self.cluster_time().0.saturating_sub(publication.at.0);
-        age_ms > self.options.max_message_age_ms && !self.cluster_clock.time().is_disputed()
+        let Some(published) = op.publication.as_ref().and_then(|publication| publication.at) else { return false };
+        self.undisputed_time().is_some_and(|now| now.0.saturating_sub(published.0) > self.options.max_message_age_ms)
     }
 
     /// A commit failed. Its ops may be on disk or not, and nothing staged after them can be kept.

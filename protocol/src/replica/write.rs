@@ -50,7 +50,8 @@ impl Replica {
         let results = WriteResults::of(&entries, &sums);
         let recorded = changes.filter(|_| entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1));
         let record = recorded.map(|changes| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
-        let publication = (!messages.is_empty()).then(|| Box::new(Publication { at: self.cluster_time(), messages }));
+        let publication =
+            (!messages.is_empty()).then(|| Box::new(Publication { at: self.undisputed_time(), messages }));
         let op =
             Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record, publication });
         self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects);

@@ -145,6 +145,18 @@ pub const EXTENDED: &[&str] = &[
     "state has an older expiry",
 ];
 
+/// The situations that must also occur if clients publish.
+pub const MESSAGES: &[&str] = &[
+    "op with messages only",
+    "op with entries and messages",
+    "forwarded message heard",
+    "message heard after an installation",
+    "message heard despite a wrong clock",
+    "message published in disputed time",
+    "own message came back from a peer",
+    "late message dropped",
+];
+
 /// The situations that must occur in schedules for data types.
 pub const TYPES: &[&str] = &[
     "transaction of several keys",
@@ -171,7 +183,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, EXPECTED, EXTENDED].iter().any(|list| list.contains(&what)),
+            [TYPES, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -199,6 +211,7 @@ impl Coverage {
         let lists: &[&[&str]] = match suite {
             Suite::Plain => &[EXPECTED],
             Suite::Extended => &[EXPECTED, EXTENDED],
+            Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
             Suite::Types => &[TYPES],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

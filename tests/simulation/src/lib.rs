@@ -1,6 +1,7 @@
 //! Simulates whole Causeway clusters in one thread: the real replica and formats with a simulated network, disks,
 //! clocks and clients. A seed decides everything. The checker judges what the clients saw. In *extended* schedules,
-//! clients also use bytes, expiries and counters, and the checker judges a journal of the nodes.
+//! clients also use bytes, expiries and counters, and the checker judges a journal of the nodes. Schedules with
+//! *messages* are extended ones whose clients also publish.
 //!
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
@@ -38,6 +39,7 @@ pub type Micros = u64;
 pub enum Suite {
     Plain,
     Extended,
+    Messages,
     Types,
 }
 
@@ -47,6 +49,7 @@ impl Suite {
         match self {
             Self::Plain => schedule::generate(seed).steps.len(),
             Self::Extended => schedule::generate_extended(seed).steps.len(),
+            Self::Messages => schedule::generate_with_messages(seed).steps.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
         }
     }
@@ -56,6 +59,7 @@ impl Suite {
         let mut schedule = match self {
             Self::Plain => schedule::generate(seed),
             Self::Extended => schedule::generate_extended(seed),
+            Self::Messages => schedule::generate_with_messages(seed),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

@@ -19,6 +19,9 @@ struct Arguments {
     /// Play short schedules with counters, hashes and sets, and judge what each node shows.
     #[arg(long, global = true, conflicts_with = "extended")]
     types: bool,
+    /// Play extended schedules whose clients also publish messages.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types"])]
+    messages: bool,
 }
 
 #[derive(Subcommand)]
@@ -52,10 +55,11 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types } = Arguments::parse();
-    let suite = match (extended, types) {
-        (true, _) => Suite::Extended,
-        (_, true) => Suite::Types,
+    let Arguments { command, extended, types, messages } = Arguments::parse();
+    let suite = match (extended, types, messages) {
+        (true, ..) => Suite::Extended,
+        (_, true, _) => Suite::Types,
+        (.., true) => Suite::Messages,
         _ => Suite::Plain,
     };
     match command {
@@ -187,6 +191,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
     let flag = match suite {
         Suite::Plain => "",
         Suite::Extended => " --extended",
+        Suite::Messages => " --messages",
         Suite::Types => " --types",
     };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));

@@ -2,11 +2,13 @@
 //! steps can be removed from a schedule, and the others keep their meaning.
 
 mod extended;
+mod messages;
 mod state_transfer;
 
 use causeway_protocol::types::{Change, Ttl};
 pub use extended::generate_extended;
 use fastrand::Rng;
+pub use messages::generate_with_messages;
 pub use state_transfer::{TransferFault, TransferPoint};
 
 use crate::Micros;
@@ -54,6 +56,8 @@ pub struct Settings {
     pub digests_per_interval: usize,
     /// Whether clients use bytes, expiries and counters.
     pub is_extended: bool,
+    /// Whether they also publish.
+    pub has_messages: bool,
 }
 
 /// One step of a schedule.
@@ -124,6 +128,8 @@ pub enum Command {
     Increment(i64),
     Expire(Ttl),
     Delete,
+    /// The key is the channel.
+    Publish,
 }
 
 impl ClientCall {
@@ -228,6 +234,7 @@ fn settings(rng: &mut Rng) -> Settings {
         chunk_keys: 1,
         digests_per_interval: 8,
         is_extended: false,
+        has_messages: false,
     }
 }
 

@@ -49,6 +49,15 @@ fn seeds_that_failed_once_pass() {
 }
 
 #[test]
+fn schedules_with_messages_pass() {
+    for seed in 0..10 {
+        let report = Suite::Messages.play(seed, None, false).1;
+        assert_eq!(report.violations, [], "seed {seed}");
+        assert!(report.checked["messages-once"] > 10, "seed {seed}");
+    }
+}
+
+#[test]
 fn trace_of_data_types_is_deterministic_per_seed() {
     for seed in 0..20 {
         let [first, second] = [(); 2].map(|()| Suite::Types.play(seed, None, true).0.trace);

@@ -3,11 +3,11 @@
 use super::examples::{chunk, dot, plain_op};
 use crate::causality::{Hlc, WallMs};
 use crate::format::state_transfer::TransferChunk;
-use crate::replica::Op;
+use crate::replica::{Op, Publication};
 use crate::types::CollectionType::{Hash, Set};
 use crate::types::{
-    Address, DataType, ElementEntry, Entry, Expiry, Meta, Name, Part, RecordClass, RecordGroup, Reset, Sibling,
-    Siblings, Ttl, Value,
+    Address, DataType, ElementEntry, Entry, Expiry, Message, Meta, Name, Part, RecordClass, RecordGroup, Reset,
+    Sibling, Siblings, Ttl, Value,
 };
 
 fn times() -> Meta {
@@ -44,6 +44,16 @@ pub(super) fn op_with_elements() -> Op {
         entry("t", Value::Tombstone),
     ];
     Op { dot: dot(4, 5, 7), deps: vec![], hlc: Hlc(99), entries, ..plain_op() }
+}
+
+/// Messages without entries.
+pub(super) fn op_with_messages() -> Op {
+    let messages = vec![
+        Message { channel: b"news"[..].into(), payload: b"\xff!"[..].into(), is_sharded: false },
+        Message { channel: [].into(), payload: [].into(), is_sharded: true },
+    ];
+    let publication = Some(Box::new(Publication { at: Some(WallMs(2_000)), messages }));
+    Op { publication, ..Op::new(dot(4, 5, 7), Hlc(99), Vec::new()) }
 }
 
 fn record(value: Value) -> Siblings {

@@ -210,6 +210,10 @@ fn ill_formed_op_is_refused() {
     assert_eq!(problem_of(|op| op.entries[1].replaces = vec![dot]), "it replaces itself");
     let replaced = examples::op().entries[0].replaces[0];
     assert_eq!(problem_of(|op| op.entries[1].replaces = vec![replaced; 2]), "it replaces a sibling twice");
+    let mut publication = examples_of_protocol_4::op_with_messages().publication;
+    assert_eq!(problem_of(|op| op.publication = publication.clone()), "it has messages and an idempotency key");
+    publication.as_mut().unwrap().messages.clear();
+    assert_eq!(problem_of(|op| op.publication = publication), "its list of messages is empty");
 }
 
 #[test]

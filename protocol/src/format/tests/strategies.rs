@@ -14,11 +14,12 @@ use crate::format::backup::BackupHead;
 use crate::format::base::Base;
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
-    Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
+    Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals,
+    TraceContext,
 };
 use crate::types::{
-    Address, CollectionType, DataType, ElementEntry, Entry, Expiry, Map, Meta, Name, Part, Reset, Sibling, Siblings,
-    Value,
+    Address, CollectionType, DataType, ElementEntry, Entry, Expiry, Map, Message, Meta, Name, Part, Reset, Sibling,
+    Siblings, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -135,7 +136,26 @@ fn any_trace() -> impl Strategy<Value = TraceContext> {
     any::<([u8; 16], [u8; 8], u8)>().prop_map(|(trace_id, span_id, flags)| TraceContext { trace_id, span_id, flags })
 }
 
+fn any_publication() -> impl Strategy<Value = Publication> {
+    let message = any::<(Vec<u8>, Vec<u8>, bool)>().prop_map(|(channel, payload, is_sharded)| Message {
+        channel: channel.into(),
+        payload: payload.into(),
+        is_sharded,
+    });
+    (any::<Option<u64>>(), vec(message, 1..4)).prop_map(|(at, messages)| Publication { at: at.map(WallMs), messages })
+}
+
 pub(super) fn any_op() -> impl Strategy<Value = Op> {
+    let with_messages =
+        (any_op_without_messages(), any_publication(), any::<bool>()).prop_map(|(op, publication, has_entries)| {
+            let (publication, entries) =
+                (Some(Box::new(publication)), if has_entries { op.entries } else { Vec::new() });
+            Op { publication, entries, idempotency_key: None, request: None, ..op }
+        });
+    prop_oneof![4 => any_op_without_messages(), 1 => with_messages]
+}
+
+fn any_op_without_messages() -> impl Strategy<Value = Op> {
     let parents = btree_map(any::<u64>(), any_counter(), 0..4);
     let rest = (any::<u64>(), any_entries(), option::of(any_trace()), option::of(any_text()));
     (any_dot(), parents, any_dots(), rest).prop_map(|(dot, parents, deps, (hlc, entries, trace, idempotency_key))| {

@@ -8,7 +8,7 @@ use crate::replica::*;
 use crate::types::{ElementRecords, Entry, Name, NameRange, Siblings};
 
 /// A store without keys.
-struct Empty;
+pub(super) struct Empty;
 
 impl KeyStates for Empty {
     fn siblings(&self, _: &str) -> Result<Siblings, Unreadable> {

@@ -9,6 +9,7 @@ mod faults;
 mod full_disks;
 mod members;
 mod mesh;
+mod messages;
 mod random;
 mod restarts;
 mod script;

@@ -5,6 +5,9 @@ use crate::history::{Context, Dot, Key, NodeId, Vector};
 /// Milliseconds: a duration, or a moment since the Unix epoch.
 pub type Millis = u64;
 
+/// Messages are numbered in the order of their publication.
+pub type MessageId = u64;
+
 /// The time to live and the end of a value that never expires.
 pub const FOREVER: Millis = Millis::MAX;
 
@@ -51,6 +54,16 @@ pub enum Fact {
         keys: Vec<(Key, Vec<Sibling>)>,
         totals: [u64; 3],
     },
+    /// A process started, and subscribers listen to it.
+    Started,
+    /// The node installed a state, and told its subscribers that messages may be missing.
+    Installed,
+    /// Subscribers heard these messages, in this order. Follows each commit. `dropped` counts since the start.
+    Heard {
+        clock: Clock,
+        messages: Vec<MessageId>,
+        dropped: u64,
+    },
     /// All faults are healed, all grace periods are long over, and the cluster had time to come to rest.
     Settled {
         clock: Clock,
@@ -73,6 +86,7 @@ pub struct Write {
     /// `None` if the write replaces all that the node holds.
     pub context: Option<Context>,
     pub idempotency_key: Option<Key>,
+    pub messages: Vec<MessageId>,
 }
 
 /// What a request asks for. Durations are times to live.

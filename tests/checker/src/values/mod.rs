@@ -1,4 +1,4 @@
-//! Checks bytes, expiries, and counters in the forms of release 0.2.0. Clients see neither removals nor hidden values, so
+//! Checks bytes, expiries, messages, and counters in the forms of release 0.2.0. Clients see neither removals nor hidden values, so
 //! the input is a [`journal`] of the nodes. An oracle derives from the requests what each node must store, show and answer.
 //!
 //! | property | what must hold |
@@ -14,8 +14,14 @@
 //! | `grace-period` | A removal names only values whose grace period is over, and changes nothing that clients see. |
 //! | `horizon` | The remover has every op, renewals included, that a majority has had since the grace period ended. |
 //! | `settled` | In the end all nodes have the same ops, and no expired value but a newest string beside a live one. |
+//! | `messages-once` | A process delivers a message at most once, and none of an op that it found on its disk or in a state. |
+//! | `messages-readable` | When a message is heard, readers there see its op and all ops that its publisher had. |
+//! | `messages-in-order` | A message is heard after those that its publisher had, and in the order of its op. |
+//! | `messages-arrive` | A process delivers the messages of each op that it commits, unless they are late. |
+//! | `late-messages` | A peer's message is dropped and counted if it is more than a minute old by cluster time. |
 
 pub mod journal;
+mod messages;
 mod op_set;
 mod oracle;
 
@@ -25,6 +31,7 @@ use std::fmt::Debug;
 use crate::history::{Dot, Key, NodeId};
 use crate::{MAX_VIOLATIONS, Report, Violation};
 use journal::{Change, Clock, Content, Fact, Millis, Observation, Sibling, Visible, Write};
+use messages::{Audience, Published};
 use op_set::OpSet;
 use oracle::{Oracle, Survivor};
 
@@ -51,6 +58,7 @@ struct Checker<'a> {
     /// For each node id, the timeline of each machine with that id.
     members: BTreeMap<NodeId, BTreeMap<usize, Timeline>>,
     settled: Option<OpSet>,
+    audience: Audience,
     findings: Findings,
 }
 
@@ -87,7 +95,7 @@ impl<'a> Checker<'a> {
         match fact {
             Fact::Accepted { clock, write } => {
                 self.clock(*clock, *at);
-                self.write(observation, write, &held, clock.now);
+                self.write(observation, write, &held, *clock);
             }
             Fact::NotACounter { clock, key } => self.add(key, &held, clock.now, true),
             Fact::Answered { dot, results } => {
@@ -107,6 +115,11 @@ impl<'a> Checker<'a> {
             Fact::Stored { keys, totals } => {
                 self.stored(keys, *totals, &held);
                 self.members.entry(*node).or_default().entry(*machine).or_default().push((*at, held));
+            }
+            Fact::Started => self.audience.started(*machine, held),
+            Fact::Installed => self.audience.installed(*machine, &held),
+            Fact::Heard { clock, messages, dropped } => {
+                self.audience.heard(messages, *dropped, *clock, &held, &mut self.findings);
             }
             Fact::Settled { clock } => {
                 self.clock(*clock, *at);
@@ -134,14 +147,17 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn write(&mut self, observation: &Observation, write: &'a Write, held: &OpSet, now: Millis) {
+    fn write(&mut self, observation: &Observation, write: &'a Write, held: &OpSet, clock: Clock) {
+        let (op, now) = (self.oracle.ops.len(), clock.now);
         if let Some(name) = &write.idempotency_key {
             let mut ops = self.oracle.ops.iter().enumerate();
             let is_second = ops.any(|(op, other)| held.has(op) && other.write.idempotency_key == write.idempotency_key);
             self.findings.require("idempotency", !is_second, || format!("request {name} was carried out twice"));
         }
         let mut after = held.clone();
-        after.insert(self.oracle.ops.len());
+        after.insert(op);
+        self.audience
+            .published(&write.messages, &Published { op, machine: observation.machine, clock, past: after.clone() });
         self.oracle.accept(write, &observation.vector, now);
         for (key, change) in &write.changes {
             match change {

@@ -9,6 +9,10 @@ impl OpSet {
         self.0.get(op / 64).is_some_and(|word| word >> (op % 64) & 1 == 1)
     }
 
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        self.0.len() >= other.0.len() && self.0.iter().zip(&other.0).all(|(word, other)| word & other == *other)
+    }
+
     pub(super) fn insert(&mut self, op: usize) {
         self.0.resize(self.0.len().max(op / 64 + 1), 0);
         self.0[op / 64] |= 1 << (op % 64);

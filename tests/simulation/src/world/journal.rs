@@ -7,11 +7,12 @@ use causeway_protocol::types::{Add, Change, Entry, Expiry, Life, ShownValue, Sib
 
 use super::World;
 use super::expiry::SETTLED_ERROR_MS;
+use super::messages::id_of;
 use crate::session::{ClientContext, dot};
 use crate::volume::Commit;
 
 impl World {
-    fn observe(&mut self, machine: usize, vector: &VersionVector, fact: Fact) {
+    pub(super) fn observe(&mut self, machine: usize, vector: &VersionVector, fact: Fact) {
         let (node, at) = (self.machines[machine].node.0, self.machines[machine].true_ms(self.now));
         self.record.say(self.now, || format!("node{machine} at {at}: {fact:?}"));
         self.record.journal.push(Observation { machine, node, at, vector: vector.entries().map(dot).collect(), fact });
@@ -121,7 +122,8 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
         Replaces::Seen(context) => Some((*ClientContext::new(context).decoded).clone()),
     };
     let idempotency_key = write.once.as_ref().map(|once| once.key.clone());
-    journal::Write { dot: dot(op.dot), hlc: op.hlc.0, changes: changes.collect(), context, idempotency_key }
+    let messages = write.messages.iter().map(id_of).collect();
+    journal::Write { dot: dot(op.dot), hlc: op.hlc.0, changes: changes.collect(), context, idempotency_key, messages }
 }
 
 fn stored(sibling: &Sibling) -> journal::Sibling {

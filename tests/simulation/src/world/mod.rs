@@ -5,6 +5,7 @@ mod expiry;
 mod faults;
 mod finish;
 mod journal;
+mod messages;
 mod rare_paths;
 mod replication;
 mod requests;
@@ -19,6 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use causeway_checker::history::Volume as VolumeOf;
+use causeway_checker::values::journal::{Fact, MessageId};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
 use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
@@ -92,6 +94,7 @@ pub struct World {
     requests: Vec<Request>,
     next_try: u64,
     next_value: u64,
+    last_message: MessageId,
     keys: Vec<Key>,
     clients: fastrand::Rng,
     triggers: Vec<triggers::Trigger>,
@@ -158,6 +161,7 @@ impl World {
             requests: Vec::new(),
             next_try: 0,
             next_value: 0,
+            last_message: 0,
             keys: (0..settings.keys).map(|key| format!("k{key}").into()).collect(),
             clients: fastrand::Rng::with_seed(seed ^ 0x0063_6c69),
             triggers: Vec::new(),
@@ -263,6 +267,7 @@ impl World {
         let boot = self.machines[machine].process.as_ref().expect("it was just started").boot;
         self.after(machine as Micros * 1_000, WorldEvent::Tick(machine, boot));
         self.journal_volume(machine);
+        self.journal_listener(machine, Fact::Started);
         if settings.is_extended {
             self.after(expiry::REMOVAL_INTERVAL, WorldEvent::FindExpired(machine, boot));
         }
@@ -284,9 +289,13 @@ impl World {
             }
             _ => None,
         };
+        let occasion = self.settings.has_messages.then(|| (&input).into());
         let effects = process.replica.handle(now, input, volume);
         if let Some((write, before)) = journaled {
             self.journal_write(machine, &write, &before, &effects);
+        }
+        if let Some(occasion) = occasion {
+            self.journal_messages(machine, occasion, &effects);
         }
         for effect in effects {
             self.carry_out(machine, effect);

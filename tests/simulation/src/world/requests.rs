@@ -230,11 +230,11 @@ impl World {
                 self.submit(index, Write { replaces, once, ..Write::new(entries) });
             }
             ClientCall::Transaction(commands) => match self.transact(machine, &commands.clone()) {
-                entries if entries.is_empty() => {
+                write if write.is_empty() => {
                     let context = ClientContext::new(&context.unwrap_or_default()).decoded;
                     self.reply(index, Outcome::Read { states: Vec::new(), context }, None);
                 }
-                entries => self.submit(index, Write::new(entries)),
+                write => self.submit(index, write),
             },
         }
     }

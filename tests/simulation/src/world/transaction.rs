@@ -1,8 +1,11 @@
 //! Transactions, as the Redis port makes them: commands run on the product's keyspace, and become the changes of one write.
 
-use causeway_protocol::types::{Change, Key, Keyspace, KeyspaceError, KeyspaceLimits, Life, ShownValue};
+use causeway_checker::values::journal::MessageId;
+use causeway_protocol::replica::Write;
+use causeway_protocol::types::{Change, Keyspace, KeyspaceError, KeyspaceLimits, Life, ShownValue};
 
 use super::World;
+use super::messages::message;
 use crate::machine::Machine;
 use crate::schedule::Command;
 
@@ -11,13 +14,16 @@ const LIMITS: KeyspaceLimits =
 
 impl World {
     /// Runs commands on the staged state of a machine, and returns their net effect.
-    pub(super) fn transact(&mut self, machine: usize, commands: &[(usize, Command)]) -> Vec<(Key, Change)> {
+    pub(super) fn transact(&mut self, machine: usize, commands: &[(usize, Command)]) -> Write {
         let now = self.machines[machine].now(self.now);
         let Machine { process, volume, .. } = &mut self.machines[machine];
         let staged = process.as_mut().expect("the caller checked that it runs").replica.staged_state(now);
         let records = staged.over(volume);
         let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time);
-        let outcome = commands.iter().try_for_each(|(key, command)| execute(&mut keys, &self.keys[*key], command));
+        let outcome = commands
+            .iter()
+            .try_for_each(|(key, command)| execute(&mut keys, &self.keys[*key], command, &mut self.last_message));
+        let messages = keys.take_messages();
         let changes = outcome.and_then(|()| keys.into_changes()).expect("the commands are valid and small");
         let coverage = &mut self.record.coverage;
         for (_, change) in &changes {
@@ -29,17 +35,26 @@ impl World {
                 Change::Set(..) | Change::Delete | Change::Elements(..) | Change::RemoveExpired(_) => {}
             }
         }
-        changes
+        Write { messages, ..Write::new(changes) }
     }
 }
 
-fn execute(keys: &mut Keyspace<'_>, key: &str, command: &Command) -> Result<(), KeyspaceError> {
+fn execute(
+    keys: &mut Keyspace<'_>,
+    key: &str,
+    command: &Command,
+    last_message: &mut MessageId,
+) -> Result<(), KeyspaceError> {
     let old = keys.string(key)?;
     match command {
         Command::Set(bytes, ttl) => keys.set(key, bytes, Life::For(*ttl)),
         Command::SetKeepingTtl(bytes) => keys.set(key, bytes, Life::kept(old.as_ref())),
         Command::Delete => keys.delete(key).map(drop),
         Command::Expire(ttl) => keys.renew(key, *ttl),
+        Command::Publish => {
+            *last_message += 1;
+            keys.publish(message(key, *last_message))
+        }
         Command::Increment(amount) => match old.as_ref().map(|old| &old.value) {
             None | Some(ShownValue::Counter(_)) => keys.add(key, old, (*amount).into()),
             Some(plain) => match plain.text().and_then(|text| text.parse::<i64>().ok()?.checked_add(*amount)) {

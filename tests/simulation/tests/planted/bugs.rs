@@ -16,7 +16,7 @@ pub(crate) struct Place {
 }
 
 pub(crate) const WRITE: &str = "protocol/src/replica/write.rs";
-const STAGING: &str = "protocol/src/replica/staging.rs";
+pub(crate) const STAGING: &str = "protocol/src/replica/staging.rs";
 const OVERLAY: &str = "protocol/src/replica/overlay.rs";
 const RECEIVE: &str = "protocol/src/replica/receive.rs";
 const LINK: &str = "protocol/src/replica/link.rs";

@@ -8,6 +8,7 @@
 mod bugs;
 mod data_types;
 mod extended;
+mod messages;
 mod plant;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use std::process::Command;
 use bugs::{BUGS, Bug};
 use data_types::TYPES_BUGS;
 use extended::EXTENDED_BUGS;
+use messages::MESSAGE_BUGS;
 use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
@@ -32,7 +34,7 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS)
+    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS)
 }
 
 #[test]
@@ -53,7 +55,13 @@ fn every_bug_is_found() {
         .map(|(bug, seed)| (bug, seed.parse().unwrap()))
         .collect();
     let (mut current, mut missed) = (String::new(), Vec::new());
-    for (bugs, flags) in [(BUGS, &[][..]), (EXTENDED_BUGS, &["--extended"]), (TYPES_BUGS, &["--types"])] {
+    let suites = [
+        (BUGS, &[][..]),
+        (EXTENDED_BUGS, &["--extended"]),
+        (TYPES_BUGS, &["--types"]),
+        (MESSAGE_BUGS, &["--messages"]),
+    ];
+    for (bugs, flags) in suites {
         let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);
         for Bug { name, .. } in bugs {
             match seeds.get(name).and_then(|seed| play(name, *seed, 1)).or_else(|| play(name, 0, SCHEDULES)) {
