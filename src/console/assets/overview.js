@@ -181,9 +181,11 @@ function pendingWrites(peer, { answer, error }) {
   if (!answer) return h("p", { class: "muted" }, "Loading.");
   if (!answer.ops) return h("p", {}, `Nothing: ${peer.name} has all writes of this node.`);
   const few = answer.ops_looked_at < answer.ops;
+  const keys = answer.keys.length === 1 ? "this key" : `these ${answer.keys.length} keys`;
   return [
     h("p", {}, `${count(answer.ops, "write")}, ${bytes(answer.bytes)}`, answer.oldest ? [", the oldest from ", when(answer.oldest)] : "",
-      `. They write ${answer.keys.length === 1 ? "this key" : `these ${answer.keys.length} keys`}. A conflict arises only if the other side wrote the same key:`,
+      ".", answer.messages ? ` They publish ${count(answer.messages, "message")}.` : "",
+      answer.keys.length ? ` They write ${keys}. A conflict arises only if the other side wrote the same key:` : "",
       few ? ` (Keys of the first ${count(answer.ops_looked_at, "write")}.)` : ""),
     h("ul", { class: "keys" }, answer.keys.map(({ key, dot }) => h("li", { "data-key": key }, keyLink(key), " ", writeLink(dot)))),
     answer.keys_left_out ? h("p", { class: "muted" }, `and ${count(answer.keys_left_out, "more key")}`) : null,

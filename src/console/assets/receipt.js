@@ -98,8 +98,9 @@ export class Receipt {
       h("dl", { class: "facts" },
         h("dt", {}, "written on"), h("dd", {}, h("b", {}, nodeName(answer.node)), " at ", when(answer.written_at, { millis: true })),
         h("dt", {}, answer.keys.length === 1 && !answer.keys_left_out ? "key" : "keys"),
-        h("dd", {}, answer.keys.length ? answer.keys.map((key, index) => [index ? ", " : "", keyLink(key)]) : "not known here any more",
+        h("dd", {}, answer.keys.length ? answer.keys.map((key, index) => [index ? ", " : "", keyLink(key)]) : answer.written_at ? "none" : "not known here any more",
           answer.keys_left_out ? ` and ${count(answer.keys_left_out, "more key")}` : ""),
+        answer.messages ? [h("dt", {}, "publishes"), h("dd", {}, count(answer.messages, "message"))] : null,
         h("dt", {}, "trace"), h("dd", {}, this.#trace(answer.trace_id)),
         h("dt", {}, "name"), h("dd", {}, h("code", {}, answer.dot))),
     ];

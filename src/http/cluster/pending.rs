@@ -38,6 +38,8 @@ struct PendingView {
     oldest: Option<String>,
     keys: Vec<PendingKeyView>,
     keys_left_out: usize,
+    /// How many messages the writes publish, of those that were looked at.
+    messages: usize,
     ops_looked_at: usize,
 }
 
@@ -81,10 +83,12 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
     let lacks = view.lacks(link);
     let stored = state.node.ops(&lacks, LOOKED_AT)?;
     let mut keys: BTreeMap<Key, Dot> = BTreeMap::new();
+    let mut messages = 0;
     for op in &stored {
         let decoded = format::op::decode(&op.bytes);
         let decoded =
             decoded.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {}: {error}", op.dot)))?;
+        messages += decoded.messages().len();
         keys.extend(decoded.entries.into_iter().map(|entry| (entry.key, op.dot)));
     }
     let keys_left_out = keys.len().saturating_sub(MAX_KEYS);
@@ -95,6 +99,7 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
         oldest: state.inspector.oldest(&lacks)?.map(time),
         keys: keys.into_iter().take(MAX_KEYS).map(PendingKeyView::from).collect(),
         keys_left_out,
+        messages,
         ops_looked_at: stored.len(),
     })
 }

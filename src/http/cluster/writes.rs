@@ -32,13 +32,15 @@ struct WriteView {
     dot: String,
     /// The node that accepted the write.
     node: u32,
-    /// This, `trace_id` and `keys` are known only while this node's log contains the write.
+    /// This, `trace_id`, `keys` and `messages` are known only while this node's log contains the write.
     #[schema(required, format = DateTime)]
     written_at: Option<String>,
     #[schema(required)]
     trace_id: Option<String>,
     keys: Vec<String>,
     keys_left_out: usize,
+    /// How many messages the write publishes.
+    messages: usize,
     nodes: Vec<WriteNodeView>,
 }
 
@@ -157,6 +159,7 @@ fn report(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Res
         trace_id: op.as_ref().and_then(trace_id),
         keys: entries.clone().take(MAX_KEYS).map(|entry| entry.key.to_string()).collect(),
         keys_left_out: entries.count().saturating_sub(MAX_KEYS),
+        messages: op.as_ref().map_or(0, |op| op.messages().len()),
         nodes,
     })
 }

@@ -92,7 +92,8 @@ impl Observer for TelemetryObserver {
         match (visible.from, SampledOp::of(&visible.op)) {
             (None, _) => span_queue.recorded.note(&visible.op),
             (Some(from), Some(op)) => {
-                span_queue.send(SpanEvent::Applied { op, from, received: visible.received, at: SystemTime::now() });
+                let Visible { received, is_late, .. } = *visible;
+                span_queue.send(SpanEvent::Applied { op, from, received, is_late, at: SystemTime::now() });
             }
             (Some(_), None) => {}
         }

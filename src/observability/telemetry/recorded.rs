@@ -17,13 +17,20 @@ pub(super) struct SampledOp {
     pub(super) trace: TraceContext,
     pub(super) accepted: WallMs,
     pub(super) entries: usize,
+    pub(super) messages: usize,
 }
 
 impl SampledOp {
     /// Returns `None` if the op's trace is not recorded.
     pub(super) fn of(op: &Op) -> Option<Self> {
         let trace = op.trace.filter(TraceContext::is_sampled)?;
-        Some(Self { dot: op.dot, trace, accepted: op.hlc.wall(), entries: op.entries.len() })
+        Some(Self {
+            dot: op.dot,
+            trace,
+            accepted: op.hlc.wall(),
+            entries: op.entries.len(),
+            messages: op.messages().len(),
+        })
     }
 }
 

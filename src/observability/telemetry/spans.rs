@@ -24,11 +24,12 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    /// Makes the span of an op that became visible here.
-    pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, at: SystemTime) {
+    /// Makes the span of an op that became visible here; `is_late`: without its messages.
+    pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.from", i64::from(from.0)));
         attributes.push(KeyValue::new("causeway.entries", op.entries as i64));
+        attributes.extend(is_late.then(|| KeyValue::new("causeway.late", true)));
         let span = SpanBuilder::from_name("apply").with_kind(SpanKind::Consumer).with_attributes(attributes);
         self.emit(&op.trace, span, time(received), at);
     }
@@ -55,7 +56,12 @@ impl Spans {
     }
 
     fn attributes(&self, op: &SampledOp) -> Vec<KeyValue> {
-        vec![KeyValue::new("causeway.dot", op.dot.to_string()), KeyValue::new("causeway.node", i64::from(self.node.0))]
+        let mut attributes = vec![
+            KeyValue::new("causeway.dot", op.dot.to_string()),
+            KeyValue::new("causeway.node", i64::from(self.node.0)),
+        ];
+        attributes.extend((op.messages > 0).then(|| KeyValue::new("causeway.messages", op.messages as i64)));
+        attributes
     }
 
     /// Makes a span with its start and end, as a child of the write's span.

@@ -25,7 +25,7 @@ const MAX_EVENTS: usize = 16_384;
 const LOST_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) enum SpanEvent {
-    Applied { op: SampledOp, from: NodeId, received: WallMs, at: SystemTime },
+    Applied { op: SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime },
     Acknowledged { peer: NodeId, ops: Vec<OpRange>, by_state: bool, at: SystemTime },
     Tried(Box<PushAttempt>),
     Stop,
@@ -80,8 +80,8 @@ impl WorkerState {
     fn run(mut self, inbox: &Receiver<SpanEvent>) {
         for event in inbox {
             match event {
-                SpanEvent::Applied { op, from, received, at } => {
-                    self.spans.apply(&op, from, received, at);
+                SpanEvent::Applied { op, from, received, is_late, at } => {
+                    self.spans.apply(&op, from, received, is_late, at);
                     self.backpressure.note();
                 }
                 SpanEvent::Acknowledged { peer, ops, by_state, at } => self.acknowledged(peer, &ops, by_state, at),

@@ -16,6 +16,7 @@ use crate::format;
 use crate::http::common::blocking::blocking;
 use crate::http::common::problem::{Kind, Problem};
 use crate::node::NodeHandle;
+use crate::replica::Op;
 use crate::storage::{BatchLimit, LogId, StoredOp};
 
 /// The size of one read.
@@ -145,6 +146,8 @@ fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
     })?;
+    // Watches show no messages, and many short ones take far more memory than the cache counts.
+    let op = Op { publication: None, ..op };
     Ok(Arc::new(LoggedChange::new(log, *position, op, sums.clone(), bytes.len())))
 }
 
@@ -152,7 +155,6 @@ fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
 mod tests {
     use super::*;
     use crate::causality::{Hlc, Incarnation, NodeId, Origin};
-    use crate::replica::Op;
 
     fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);
