@@ -229,7 +229,7 @@ impl<P: WireProtocol> Server<P> {
             }
         };
         self.protocol.serve(&mut stream, endpoints, closing).await;
-        if stream.transport().is_stuck {
+        if stream.transport().is_stuck() {
             // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
             let _ = stream.transport().stream.set_zero_linger();
         } else {

@@ -20,8 +20,6 @@ pub(super) struct WriteDeadline {
     pub(super) stream: TcpStream,
     write_timeout: Duration,
     waiting: Option<StalledWrite>,
-    /// Whether a write failed because the client read too little.
-    pub(super) is_stuck: bool,
 }
 
 /// The deadline of a write that had to wait.
@@ -33,7 +31,12 @@ struct StalledWrite {
 
 impl WriteDeadline {
     pub(super) fn new(stream: TcpStream, write_timeout: Duration) -> Self {
-        Self { stream, write_timeout, waiting: None, is_stuck: false }
+        Self { stream, write_timeout, waiting: None }
+    }
+
+    /// Whether a write waits for the client, or has failed because the client read too little.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.waiting.is_some()
     }
 
     fn after_write(&mut self, context: &mut Context<'_>, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -53,7 +56,6 @@ impl WriteDeadline {
                 if waiting.deadline.as_mut().poll(context).is_pending() {
                     return Poll::Pending;
                 }
-                self.is_stuck = true;
                 Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
             }
         }

@@ -181,7 +181,7 @@ async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "a flood"]
 async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
     const READERS: usize = 10_000;

@@ -1,6 +1,6 @@
 //! Subscribers of one node.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use serde_json::{Value, json};
 
@@ -77,7 +77,8 @@ async fn a_subscriber_that_falls_behind_is_disconnected_and_others_go_on() {
     };
     assert!((0..2_000).any(|_| publish() == 1), "the subscriber stays");
     assert_eq!(node.process.api.metric(SLOW).await, Some(1.0));
-    slow.stream.read_to_end(&mut Vec::new()).unwrap();
+    let end = slow.stream.read_to_end(&mut Vec::new()).err().map(|error| error.kind());
+    assert!(matches!(end, None | Some(ErrorKind::ConnectionReset)), "{end:?}");
     publisher.call("PUBLISH other still");
     assert_eq!(next_message(&mut quiet), json!(["other", "still"]));
 }
