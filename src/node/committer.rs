@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::command::WorkOutcome;
+use super::keyspace_events::KeyspaceEvents;
 use super::observer::Observer;
 use crate::replica::Checkpoint;
 use crate::storage::{CommitBatch, StateBuilder, Storage, StorageError};
@@ -29,6 +30,7 @@ pub(super) enum Work {
 pub(super) struct Committer {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) observer: Arc<dyn Observer>,
+    pub(super) events: Arc<KeyspaceEvents>,
 }
 
 impl Committer {
@@ -36,7 +38,7 @@ impl Committer {
         match work {
             Work::Commit { batch, checkpoint } => {
                 let began = Instant::now();
-                let outcome = attempt(|| self.storage.commit(&batch, &checkpoint));
+                let outcome = attempt(|| self.events.commit(&*self.storage, &batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
                 }

@@ -1,5 +1,5 @@
 //! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
-//! `messages`, `transaction` and `state_transfer` add the methods for their subjects.
+//! `messages`, `keyspace_events`, `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
 use super::inbox::Inbox;
+use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
@@ -57,6 +58,7 @@ pub(super) struct HandleShared {
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) sink: SinkSlot,
+    pub(super) events: Arc<KeyspaceEvents>,
     pub(super) started: WallMs,
     /// The zero of the replica's monotonic time.
     pub(super) epoch: Instant,

@@ -23,6 +23,7 @@ mod history;
 mod inbox;
 mod inspector;
 mod key_counts;
+mod keyspace_events;
 mod messages;
 mod observer;
 mod owner;

@@ -12,6 +12,7 @@ use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
+use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::observer::Observer;
 use super::replies::ReplyBatches;
@@ -41,6 +42,7 @@ pub(super) struct Owner {
     pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) sink: SinkSlot,
+    pub(super) events: Arc<KeyspaceEvents>,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
 }
@@ -354,6 +356,7 @@ impl Owner {
     }
 
     fn visible(&self, visible: &Visible) {
+        self.events.deliver(visible.op.dot);
         if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
             sink.deliver(messages);
         }
@@ -361,6 +364,7 @@ impl Owner {
     }
 
     fn lose_messages(&self) {
+        self.events.reset();
         if let Some(sink) = self.sink.get() {
             sink.lose();
         }

@@ -15,6 +15,7 @@ use super::disk_reserve::DiskReserve;
 use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
 use super::history::History;
 use super::inbox::Inbox;
+use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
@@ -83,17 +84,17 @@ pub fn start(
     let mut replica = Replica::new(replica_options, seed, recovered);
     let epoch = Instant::now();
     replica.set_time(Now { mono: MonoMs(0), wall: wall_now() });
-    let first_view = replica.view();
-    warn_of_incarnations(&first_view, members.own);
-    let (view_sender, view) = watch::channel(Arc::new(first_view));
-    let commands = Arc::new(Inbox::default());
+    let (view_sender, view) = watch::channel(Arc::new(replica.view()));
+    warn_of_incarnations(&view.borrow(), members.own);
+    let (commands, sink) = (Arc::new(Inbox::default()), SinkSlot::default());
+    let events = Arc::new(KeyspaceEvents::new(sink.clone(), view.clone(), epoch));
     let (ended_sender, ended) = oneshot::channel();
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
 
     let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
     let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()]);
-    let committer = Committer { storage: storage.clone(), observer: observer.clone() };
+    let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: events.clone() };
     let owner = Owner {
         own: members.own,
         replica,
@@ -107,34 +108,34 @@ pub fn start(
         peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
         catch_up: CatchUpTracker::new(members.own, orders.len()),
         orders: order_senders,
-        sink: SinkSlot::default(),
+        sink: sink.clone(),
+        events: events.clone(),
         view: view_sender,
         waiting: InProgress::default(),
     };
-    let (catch_up, sink) = (owner.catch_up.subscribe(), owner.sink.clone());
+    let catch_up = owner.catch_up.subscribe();
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
-    let handle = NodeHandle {
-        shared: Arc::new(HandleShared {
-            members,
-            commands,
-            view,
-            catch_up,
-            disk_reserve,
-            storage,
-            writes,
-            pushes,
-            gate: Arc::default(),
-            history,
-            transfers,
-            transfer_receiver,
-            peers,
-            sink,
-            started: wall_now(),
-            epoch,
-            held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
-        }),
+    let shared = HandleShared {
+        members,
+        commands,
+        view,
+        catch_up,
+        disk_reserve,
+        storage,
+        writes,
+        pushes,
+        gate: Arc::default(),
+        history,
+        transfers,
+        transfer_receiver,
+        peers,
+        sink,
+        events,
+        started: wall_now(),
+        epoch,
+        held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
     };
-    Ok(RunningNode { handle, orders, report_requests, ended, writers })
+    Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
 }
 
 fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>, waiting: [Arc<Admission>; 2]) -> Arc<DiskReserve> {

@@ -48,6 +48,10 @@ impl CommitBatch {
         }
     }
 
+    pub fn appends(&self) -> &[Append] {
+        &self.appends
+    }
+
     pub fn len(&self) -> usize {
         self.ops.len()
     }

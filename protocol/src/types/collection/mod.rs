@@ -108,6 +108,11 @@ impl Collection {
         self.count.map_or_else(walk, Ok)
     }
 
+    /// Returns the number of elements, unless they must be counted.
+    pub(super) fn known_len(&self) -> Option<u64> {
+        self.count
+    }
+
     /// Whether the collection has no element. The record of its key can't always tell.
     pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         match self.count {

@@ -1,0 +1,63 @@
+//! Derives the events of a commit from its entries, and from the states before and after it.
+
+use std::collections::HashMap;
+
+use super::schedule::ExpirySchedule;
+use crate::causality::WallMs;
+use crate::replica::{KeyUpdate, Op};
+use crate::types::{Entry, KeyEvent, KeyStates, KeyTransition, Siblings, Unreadable};
+
+pub(super) struct CommitEvents<'a> {
+    pub(super) before: &'a dyn KeyStates,
+    pub(super) after: &'a dyn KeyStates,
+    /// Cluster time; not before that of the schedule.
+    pub(super) now: WallMs,
+    pub(super) schedule: &'a mut ExpirySchedule,
+    /// The keys that earlier entries of the commit have written.
+    pub(super) written: HashMap<&'a str, &'a Siblings>,
+}
+
+impl<'a> CommitEvents<'a> {
+    /// Returns the events of the next entry, and corrects the schedule.
+    ///
+    /// Subscribers hear of each end once. The schedule announces it, unless an entry replaces the value first, or arrives
+    /// when the schedule has passed its end.
+    pub(super) fn of_entry(
+        &mut self,
+        op: &Op,
+        entry: &Entry,
+        update: &'a KeyUpdate,
+    ) -> Result<Vec<KeyEvent>, Unreadable> {
+        let Self { before, after, now, .. } = *self;
+        let key = &update.key;
+        let earlier = self.written.insert(key, &update.siblings);
+        let previous = || match earlier {
+            Some(siblings) => Ok((siblings.clone(), after)),
+            None => before.siblings_in_line(key).map(|siblings| (siblings, before)),
+        };
+        let old_end = match update.before.shown_until {
+            Some(end) => end,
+            None => previous().and_then(|(siblings, records)| siblings.last_end(key, records))?,
+        };
+        let new_end = update.siblings.last_end(key, after)?;
+        self.schedule.change(key, old_end, new_end);
+
+        let is_unannounced = old_end <= now && old_end != new_end && !self.schedule.was_taken(old_end, key);
+        let had_value = old_end > now || (is_unannounced && entry.is_touch());
+        let writes_nothing = entry.is_delete() || (!had_value && (entry.is_touch() || old_end == new_end));
+        // A value that has ended already, as after a partition, gets the events that it had on its own node.
+        let has_value = new_end > now || (new_end > WallMs(0) && !writes_nothing);
+        let shown = if has_value { update.siblings.shown_before(new_end, key, after)? } else { None };
+        let old_end = had_value.then_some(old_end);
+        let transition = KeyTransition { dot: op.dot, hlc: op.hlc, entry, old_end, after: shown };
+        let mut events = transition
+            .events(|end| previous().and_then(|(siblings, records)| siblings.shown_before(end, key, records)))?;
+        if is_unannounced && !had_value {
+            events.insert(0, KeyEvent::EXPIRED);
+        }
+        if has_value && self.schedule.was_taken(new_end, key) {
+            events.push(KeyEvent::EXPIRED);
+        }
+        Ok(events)
+    }
+}

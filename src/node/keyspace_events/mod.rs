@@ -1,0 +1,221 @@
+//! Keyspace notifications. No op holds them: each node derives its own, and only while it has subscribers for them.
+//!
+//! The committer derives the events of each [`commit`]. They wait in a queue until the owner makes their op visible, and
+//! leave just before its messages. A task announces the keys that expire, from a [`schedule`]. Its events join the same
+//! queue, so the events of a key keep their order.
+
+mod commit;
+mod schedule;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::sleep;
+
+use self::commit::CommitEvents;
+use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
+use super::messages::SinkSlot;
+use super::{NodeHandle, lock};
+use crate::causality::{Dot, WallMs};
+use crate::replica::{Append, Checkpoint, MonoMs, View};
+use crate::storage::{CommitBatch, Snapshot, Storage, StorageError};
+use crate::types::key_name::{database_of, name_of};
+use crate::types::{EventFlags, Key, KeyEvent, Message, Siblings, Unreadable};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.
+const BATCH_KEYS: usize = 256;
+/// Lets subscribers read while many keys expire at once.
+const BATCH_PAUSE: Duration = Duration::from_millis(1);
+/// If cluster time goes back by more, keys that were announced are shown again, and will be announced again.
+const MAX_SETBACK_MS: u64 = 1_000;
+
+pub(super) struct KeyspaceEvents {
+    flags: AtomicU16,
+    sink: SinkSlot,
+    view: watch::Receiver<Arc<View>>,
+    /// The zero of the replica's monotonic time.
+    epoch: Instant,
+    state: Mutex<EventState>,
+}
+
+struct EventState {
+    schedule: ExpirySchedule,
+    /// During a commit, the state before it. The schedule still describes that one.
+    before_commit: Option<Arc<dyn Snapshot>>,
+    /// Events, each with the op for which it waits. Those of the schedule wait only for the ones before them.
+    queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
+}
+
+impl KeyspaceEvents {
+    pub(super) fn new(sink: SinkSlot, view: watch::Receiver<Arc<View>>, epoch: Instant) -> Self {
+        let schedule = ExpirySchedule::new(view.borrow().time.at(MonoMs(0)), MAX_BYTES);
+        let state = EventState { schedule, before_commit: None, queue: VecDeque::new() };
+        Self { flags: AtomicU16::new(0), sink, view, epoch, state: state.into() }
+    }
+
+    fn cluster_time(&self) -> WallMs {
+        self.view.borrow().time.at(MonoMs(self.epoch.elapsed().as_millis() as u64))
+    }
+
+    /// Returns the flags, or none if nobody listens.
+    fn wanted(&self) -> EventFlags {
+        let has_subscribers = self.sink.get().is_some_and(|sink| sink.has_event_subscribers());
+        EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
+    }
+
+    /// Commits a batch, and queues its events.
+    pub(super) fn commit(
+        &self,
+        storage: &dyn Storage,
+        batch: &CommitBatch,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), StorageError> {
+        let (disk, before) = (storage.disk(), storage.disk().snapshot()?);
+        lock(&self.state).before_commit = Some(before.clone());
+        let outcome = storage.commit(batch, checkpoint);
+        let mut state = lock(&self.state);
+        state.before_commit = None;
+        outcome?;
+        // Only now: a client that subscribes during the commit may still read the old state.
+        let flags = self.wanted();
+        if !flags.sends(KeyEvent::EXPIRED) {
+            state.schedule.clear();
+        }
+        if flags.has_channels()
+            && let Err(error) =
+                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, self.cluster_time())
+        {
+            tracing::warn!(%error, "keyspace notifications are missing, so subscribers are disconnected");
+            state.schedule.clear();
+            self.sink.get().into_iter().for_each(|sink| sink.lose());
+        }
+        Ok(())
+    }
+
+    /// Sends the events of an op that has become visible.
+    pub(super) fn deliver(&self, op: Dot) {
+        self.send_ready(&mut lock(&self.state), Some(op));
+    }
+
+    /// Forgets what was derived from a state that the node has replaced.
+    pub(super) fn reset(&self) {
+        let mut state = lock(&self.state);
+        state.schedule.clear();
+        state.queue.clear();
+    }
+
+    fn send_ready(&self, state: &mut EventState, op: Option<Dot>) {
+        let ready = state.queue.iter().take_while(|(awaited, ..)| awaited.is_none() || *awaited == op).count();
+        let Some(sink) = self.sink.get().filter(|_| ready > 0) else { return };
+        let (flags, mut events) = (self.wanted(), state.queue.drain(..ready));
+        while events.len() > 0 {
+            let batch = events.by_ref().take(BATCH_KEYS);
+            sink.deliver(&Vec::from_iter(batch.flat_map(|(_, key, event)| messages(&key, event, flags))));
+        }
+    }
+
+    /// Announces a batch of the keys that have expired. Returns whether more may be due.
+    fn announce_expired(&self) -> bool {
+        let (mut state, now) = (lock(&self.state), self.cluster_time());
+        if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_SETBACK_MS < state.schedule.time().0 {
+            state.schedule = ExpirySchedule::new(now, MAX_BYTES);
+            return false;
+        }
+        let keys = state.schedule.take_ended(now, BATCH_KEYS);
+        let is_full = keys.len() == BATCH_KEYS;
+        state.queue.extend(keys.into_iter().map(|key| (None, key, KeyEvent::EXPIRED)));
+        self.send_ready(&mut state, None);
+        is_full
+    }
+
+    /// Returns the state to walk over, if the schedule needs a walk.
+    fn begin_walk(&self, storage: &dyn Storage) -> Option<Arc<dyn Snapshot>> {
+        let mut state = self.wanted().sends(KeyEvent::EXPIRED).then(|| lock(&self.state))?;
+        let snapshot = state.before_commit.clone().or_else(|| storage.disk().snapshot().ok())?;
+        state.schedule.begin_walk(self.cluster_time()).then_some(snapshot)
+    }
+
+    /// Fills the schedule. Commits go on meanwhile.
+    fn walk(&self, snapshot: &dyn Snapshot) {
+        let deadline = |record: Result<(Key, Siblings), StorageError>| -> Result<Deadline, Unreadable> {
+            let (key, siblings) = record?;
+            Ok((siblings.last_end(&key, snapshot.records())?, key))
+        };
+        // The store logs a damaged record. The keys after it are announced only if they are written again.
+        let mut deadlines = snapshot.walk("", None).map_while(|record| deadline(record).ok());
+        loop {
+            let batch = Vec::from_iter(deadlines.by_ref().take(BATCH_KEYS));
+            let (is_last, mut state) = (batch.len() < BATCH_KEYS, lock(&self.state));
+            if !state.schedule.add_walked(batch) || is_last {
+                return state.schedule.end_walk();
+            }
+        }
+    }
+}
+
+impl EventState {
+    fn derive(
+        &mut self,
+        appends: &[Append],
+        states: [&dyn Snapshot; 2],
+        flags: EventFlags,
+        now: WallMs,
+    ) -> Result<(), Unreadable> {
+        let ([before, after], now) = (states.map(Snapshot::records), now.max(self.schedule.time()));
+        let mut commit = CommitEvents { before, after, now, schedule: &mut self.schedule, written: HashMap::new() };
+        for Append { op, states, .. } in appends {
+            for (entry, update) in op.entries.iter().zip(states) {
+                let events = commit.of_entry(op, entry, update)?.into_iter().filter(|event| flags.sends(*event));
+                self.queue.extend(events.map(|event| (Some(op.dot), update.key.clone(), event)));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn messages(key: &str, event: KeyEvent, flags: EventFlags) -> impl Iterator<Item = Message> + use<> {
+    let (database, name, event) = (database_of(key), name_of(key), event.name.as_bytes());
+    let message = |kind: &str, subject: &[u8], payload: &[u8]| Message {
+        channel: [format!("__{kind}@{database}__:").as_bytes(), subject].concat().into(),
+        payload: payload.into(),
+        is_sharded: false,
+    };
+    let of_key = flags.has(b'K').then(|| message("keyspace", &name, event));
+    of_key.into_iter().chain(flags.has(b'E').then(|| message("keyevent", event, &name)))
+}
+
+impl NodeHandle {
+    pub fn event_flags(&self) -> EventFlags {
+        EventFlags(self.shared.events.flags.load(SeqCst))
+    }
+
+    /// Replaces the flags, if `may_replace` allows it for the present ones. Returns whether it did.
+    pub fn set_event_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
+        let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
+        self.shared.events.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
+    }
+
+    /// Sends the event `expired` whenever it is due. Never returns.
+    pub async fn keep_announcing_expired(self) {
+        let mut walk: Option<JoinHandle<()>> = None;
+        loop {
+            // A commit may hold the lock while it reads from the disk.
+            let (node, may_walk) = (self.clone(), walk.as_ref().is_none_or(JoinHandle::is_finished));
+            let step = spawn_blocking(move || {
+                let (events, storage) = (&node.shared.events, &*node.shared.storage);
+                (events.announce_expired(), may_walk.then(|| events.begin_walk(storage)).flatten())
+            });
+            let Ok((is_busy, snapshot)) = step.await else { return };
+            if let Some(snapshot) = snapshot {
+                let events = self.shared.events.clone();
+                walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
+            }
+            sleep(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL }).await;
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! The keys that expire next, in memory and within a limit.
+//!
+//! A walk over all keys fills the schedule, and each commit corrects it. If there is no room for all keys, it keeps the
+//! earliest, and another walk finds the next ones before they are due.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use crate::causality::WallMs;
+use crate::types::Key;
+
+pub(super) const MAX_BYTES: usize = 8 << 20;
+/// The memory of an entry, besides the bytes of its key.
+const ENTRY_BYTES: usize = 96;
+/// A walk begins at most so long before the schedule runs out.
+const WALK_LEAD_MS: u64 = 120_000;
+
+/// A key and its end. Many keys may end at one moment, so a bound between them needs the key, too.
+pub(super) type Deadline = (WallMs, Key);
+
+/// Returns the bound between the keys that have ended at `now`, and the others.
+fn bound_after(now: WallMs) -> Deadline {
+    (WallMs(now.0.saturating_add(1)), Key::default())
+}
+
+/// Invariant: `taken <= complete <= known`, and all entries lie between the first and the last.
+pub(super) struct ExpirySchedule {
+    /// 1 for each key. During a walk, -1 for a key that a commit took back before the walk found it.
+    counts: BTreeMap<Deadline, i8>,
+    bytes: usize,
+    max_bytes: usize,
+    /// The keys before this bound were taken, or ended while nobody listened.
+    taken: Deadline,
+    /// No key before this bound is missing.
+    complete: Deadline,
+    /// No key before this bound is missing once the walk has ended.
+    known: Deadline,
+    is_walking: bool,
+}
+
+impl ExpirySchedule {
+    /// Returns a schedule for the keys that end after `now`. It needs a walk.
+    pub(super) fn new(now: WallMs, max_bytes: usize) -> Self {
+        let [taken, complete, known] = [now; 3].map(bound_after);
+        Self { counts: BTreeMap::new(), bytes: 0, max_bytes, taken, complete, known, is_walking: false }
+    }
+
+    /// Forgets all keys, and ends a walk.
+    pub(super) fn clear(&mut self) {
+        if self.known != self.taken {
+            self.counts.clear();
+            (self.complete, self.known) = (self.taken.clone(), self.taken.clone());
+        }
+        (self.bytes, self.is_walking) = (0, false);
+    }
+
+    /// Returns the time up to which all keys were taken.
+    pub(super) fn time(&self) -> WallMs {
+        WallMs(self.taken.0.0 - 1)
+    }
+
+    pub(super) fn was_taken(&self, end: WallMs, key: &str) -> bool {
+        (end, key) < (self.taken.0, &*self.taken.1)
+    }
+
+    /// Notes that a commit gave a key another end.
+    pub(super) fn change(&mut self, key: &Key, old: WallMs, new: WallMs) {
+        if old != new {
+            self.count((old, key.clone()), -1);
+            self.count((new, key.clone()), 1);
+        }
+    }
+
+    fn count(&mut self, deadline: Deadline, step: i8) {
+        if deadline < self.taken || deadline >= self.known {
+            return;
+        }
+        let bytes = size_of(&deadline);
+        match self.counts.entry(deadline) {
+            Entry::Vacant(new) => {
+                new.insert(step);
+                self.bytes += bytes;
+            }
+            Entry::Occupied(old) if *old.get() == -step => {
+                old.remove();
+                self.bytes -= bytes;
+            }
+            Entry::Occupied(_) => {}
+        }
+        while self.bytes > self.max_bytes
+            && let Some((last, _)) = self.counts.pop_last()
+        {
+            self.bytes -= size_of(&last);
+            self.complete = last.clone().min(self.complete.clone());
+            self.known = last;
+        }
+    }
+
+    /// Takes at most `limit` keys that have ended, the earliest first.
+    pub(super) fn take_ended(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
+        let (bound, mut keys) = (bound_after(now).clamp(self.taken.clone(), self.complete.clone()), Vec::new());
+        while let Some(first) = self.counts.first_entry().filter(|first| *first.key() < bound) {
+            if keys.len() == limit {
+                self.taken = first.key().clone();
+                return keys;
+            }
+            let (deadline, count) = first.remove_entry();
+            self.bytes -= size_of(&deadline);
+            // A walk that met a damaged record has left some negative counts.
+            keys.extend((count > 0).then_some(deadline.1));
+        }
+        self.taken = bound;
+        keys
+    }
+
+    /// Begins a walk if one is due. The walk must read the state after the last [`change`](Self::change).
+    pub(super) fn begin_walk(&mut self, now: WallMs) -> bool {
+        let is_due = self.bytes <= self.max_bytes / 2 && self.complete.0.0 <= now.0.saturating_add(WALK_LEAD_MS);
+        if is_due {
+            (self.known, self.is_walking) = (bound_after(WallMs(u64::MAX)), true);
+        }
+        is_due
+    }
+
+    /// Adds keys that the walk has found. Returns whether it should go on.
+    pub(super) fn add_walked(&mut self, deadlines: Vec<Deadline>) -> bool {
+        for deadline in deadlines {
+            if deadline >= self.complete {
+                self.count(deadline, 1);
+            }
+        }
+        self.is_walking
+    }
+
+    pub(super) fn end_walk(&mut self) {
+        (self.complete, self.is_walking) = (self.known.clone(), false);
+    }
+}
+
+fn size_of((_, key): &Deadline) -> usize {
+    ENTRY_BYTES + key.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// A schedule, with the keys of a store and a walk over them that takes several steps.
+    struct Model {
+        schedule: ExpirySchedule,
+        ends: BTreeMap<Key, WallMs>,
+        walk: Option<Vec<Deadline>>,
+        walks: usize,
+        /// The keys whose end the subscribers have not heard of.
+        unheard: BTreeMap<Key, WallMs>,
+    }
+
+    impl Model {
+        fn new(room: usize) -> Self {
+            let schedule = ExpirySchedule::new(WallMs(0), room * (ENTRY_BYTES + 4));
+            Self { schedule, ends: BTreeMap::new(), walk: None, walks: 0, unheard: BTreeMap::new() }
+        }
+
+        fn write(&mut self, key: usize, end: WallMs) {
+            let key = Key::from(format!("{key:04}"));
+            let old = self.ends.insert(key.clone(), end).unwrap_or_default();
+            assert_eq!(self.unheard.insert(key.clone(), end).is_none(), self.schedule.was_taken(old, &key));
+            self.schedule.change(&key, old, end);
+        }
+
+        fn step_walk(&mut self, now: WallMs, keys: usize) {
+            if let Some(mut rest) = self.walk.take() {
+                let found = rest.split_off(rest.len().saturating_sub(keys));
+                match self.schedule.add_walked(found) && !rest.is_empty() {
+                    true => self.walk = Some(rest),
+                    false => self.schedule.end_walk(),
+                }
+            } else if self.schedule.begin_walk(now) {
+                self.walk = Some(self.ends.iter().map(|(key, end)| (*end, key.clone())).collect());
+                self.walks += 1;
+            }
+        }
+
+        fn take(&mut self, now: WallMs, limit: usize) {
+            for key in self.schedule.take_ended(now, limit) {
+                assert!(self.unheard.remove(&key).is_some_and(|end| end <= now), "{key} at {now:?}");
+            }
+            assert!(self.schedule.bytes <= self.schedule.max_bytes);
+            assert_eq!(self.schedule.bytes, self.schedule.counts.keys().map(size_of).sum::<usize>());
+        }
+
+        fn take_all(&mut self, now: WallMs) {
+            for _ in 0..100 {
+                self.step_walk(now, usize::MAX);
+                self.take(now, usize::MAX);
+            }
+            assert_eq!(self.unheard, BTreeMap::new());
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn each_end_is_taken_once(
+            room in 1..16_usize,
+            steps in prop::collection::vec((0..20, 0..12_usize, 1..5_u64), 1..200),
+        ) {
+            let (mut model, mut now) = (Model::new(room), WallMs(0));
+            for (action, key, amount) in steps {
+                match action {
+                    0..8 => model.write(key, WallMs(now.0 + amount)),
+                    8..14 => model.step_walk(now, amount as usize),
+                    14..17 => model.take(now, amount as usize),
+                    17..19 => now.0 += 1,
+                    _ => model.schedule.clear(),
+                }
+            }
+            model.take_all(WallMs(now.0 + 5));
+        }
+    }
+
+    #[test]
+    fn walks_follow_the_number_of_expired_keys() {
+        let (mut model, end) = (Model::new(100), WallMs(10 * WALK_LEAD_MS));
+        (0..1_000).for_each(|key| model.write(key, end));
+        for now in (0..end.0).step_by(1_000).map(WallMs) {
+            model.step_walk(now, usize::MAX);
+            model.take(now, usize::MAX);
+        }
+        assert_eq!((model.walks, model.unheard.len()), (1, 1_000));
+        model.take_all(end);
+        assert_eq!(model.walks, 10);
+    }
+}
