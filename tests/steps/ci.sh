@@ -83,6 +83,7 @@ step_simulation() {
   run_ignored "(${tests_of[simulation]}) - ($long_tests)"
   timeout --verbose 1200 "$target/debug/simulate" run 10000
   timeout --verbose 1200 "$target/debug/simulate" run 5000 --extended
+  timeout --verbose 1200 "$target/debug/simulate" run 1500 --first 5000 --messages
   timeout --verbose 1200 "$target/debug/simulate" run 15000 --types
 }
 

@@ -166,6 +166,7 @@ step_long() {
   run_ignored "($long_tests) - ${tests_of[compose]}"
   timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
+  timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --types
 }
 
