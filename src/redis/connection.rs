@@ -224,7 +224,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
             replies = Box::pin(subscriber.change(command, &mut self.socket, &mut self.session)).await?;
         }
-        self.subscriber.take_if(|_| !self.session.is_subscribed());
+        if let Some(subscriber) = self.subscriber.take_if(|_| !self.session.is_subscribed()) {
+            subscriber.end().await;
+        }
         self.pipeline.only_listens = self.session.only_listens();
         self.send(&own[..finished], replies);
         Ok(Ok(finished))

@@ -20,6 +20,8 @@ pub(super) enum Job {
     /// With their lease in the broker's queue.
     Deliver(Vec<Message>, Lease),
     Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, NoRoom>>),
+    /// Is dropped when all earlier jobs are done.
+    Mark(oneshot::Sender<()>),
     /// Ends the subscriptions of the connection with this id.
     Leave(u64),
     /// Disconnects all subscribers, for this reason.
@@ -68,6 +70,7 @@ impl Dispatcher {
                     messages.chunk_by(same).for_each(|run| self.deliver(run));
                 }
                 Job::Change(change, reply) => drop(reply.send(self.change(change))),
+                Job::Mark(reply) => drop(reply),
                 Job::Leave(id) => self.change_registry(|registry| registry.remove_all(id)),
                 Job::DropAll(reason) => {
                     let all: Vec<_> = self.shared.registry().mailboxes().cloned().collect();

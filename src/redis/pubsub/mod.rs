@@ -20,6 +20,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, mpsc};
 use std::thread;
 
 use prometheus::IntCounterVec;
+use tokio::sync::oneshot;
 
 use self::dispatcher::{Dispatcher, Job};
 pub(super) use self::registry::{Registry, Topic};
@@ -76,6 +77,13 @@ impl Broker {
         if has_room().is_none() {
             self.writers.until(has_room).await;
         }
+    }
+
+    /// Waits until the dispatcher has done all jobs so far.
+    async fn until_dispatched(&self) {
+        let (mark, dropped) = oneshot::channel();
+        self.send(Job::Mark(mark));
+        let _ = dropped.await;
     }
 
     fn send(&self, job: Job) {

@@ -64,12 +64,22 @@ impl<'a> Subscriber<'a> {
         Ok(replies)
     }
 
-    /// Sends the messages that have arrived. A reply may follow, because no message is half sent.
+    /// Returns when no other client sees the subscriptions any more.
+    pub(in crate::redis) async fn end(self) {
+        let broker = &self.server.broker;
+        drop(self);
+        broker.until_dispatched().await;
+    }
+
+    /// Sends the messages that are visible on the node. A reply may follow, because no message is half sent.
     pub(in crate::redis) async fn send_arrived(
         &self,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
         session: &ClientSession,
     ) -> io::Result<()> {
+        if self.server.broker.queue.used() > 0 {
+            self.server.broker.until_dispatched().await;
+        }
         let Some((_, last)) = self.waiting(session)? else { return Ok(()) };
         self.send_through(last, socket, session).await
     }

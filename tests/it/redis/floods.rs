@@ -204,7 +204,8 @@ async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
         readers.iter_mut().for_each(|reader| assert_eq!(reader.reply()[2], round.to_string()));
     }
     let slow = r#"causeway_redis_dropped_subscribers_total{reason="slow"}"#;
-    assert_eq!(cluster.api(1).metric(slow).await, Some(DEAF as f64));
+    // The messages of the last channel or two fit into the limit.
+    cluster.api(1).until_metric(slow, |dropped| (80.0..=DEAF as f64).contains(&dropped)).await;
     let growth = cluster.nodes[1].most_memory() - before;
     let max_growth = BUDGETS + PUBSUB_BYTES + READERS * IDLE_CONNECTION_BYTES;
     eprintln!("subscribers: +{} of {} MiB", growth / MIB, max_growth / MIB);
