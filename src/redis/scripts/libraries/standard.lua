@@ -166,6 +166,10 @@ local function format_piecewise(format, values)
       return "%"
     end
     position += 1
+    if kind == "*" then
+      -- Luau compiles an interpolated string to this directive.
+      return globals.tostring(values[position])
+    end
     local convert = if kind == "s" or kind == "q" then string_argument else support.number_argument
     return string.format(directive, convert("format", position + 1, values[position]))
   end

@@ -34,7 +34,8 @@ local function fields(name, format)
       elseif size then
         local unit = math.min(size, alignment)
         return letter, size, bit32.band(unit - bit32.band(offset, unit - 1), unit - 1), order
-      elseif letter ~= " " then
+      elseif letter ~= " " and not (name == "size" and string.find(letter, "%w")) then
+        -- Redis' `struct.size` skips unknown letters and digits.
         bad_argument(name, 1, "invalid format option '" .. letter .. "'")
       end
     end
