@@ -116,6 +116,8 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
     }
     if let Some((listener, redis)) = redis {
         let options = options("redis", tls.clients(), max_connections(config.redis_max_connections, all_wanted));
+        node.set_event_flags(config.event_flags, |_| true);
+        tokio::spawn(node.clone().keep_announcing_expired());
         let server = RedisServer::new(node.clone(), redis, &options);
         // Connections wait for the count, so that their first `INFO` has it.
         let serving = listen::serve_protocol(listener, server, options, shutdown());

@@ -30,6 +30,7 @@ use crate::observability::telemetry::LogFormat;
 use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::TlsFiles;
 use crate::security::tls::TlsMaterial;
+use crate::types::EventFlags;
 use layers::MergedValues;
 
 /// The configuration of a node.
@@ -47,6 +48,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The address at which this node speaks the Redis protocol, if it does.
     pub redis_listen: Option<SocketAddr>,
+    /// The keyspace notifications at the start.
+    pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
     /// The directory with this node's data.
     pub data_dir: PathBuf,
@@ -201,6 +204,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
+        event_flags: values.optional_text("notify_keyspace_events", parse::event_flags).flatten().unwrap_or_default(),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
         max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
         max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,

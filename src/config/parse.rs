@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use super::PeerListen;
 use crate::observability::telemetry::LogFormat;
+use crate::types::EventFlags;
 
 /// The longest cluster name.
 const MAX_CLUSTER_BYTES: usize = 64;
@@ -76,6 +77,10 @@ pub(super) fn resolve(text: &str) -> ParseResult<bool> {
         "newest" => Ok(true),
         _ => Err("arrival or newest".to_owned()),
     }
+}
+
+pub(super) fn event_flags(text: &str) -> ParseResult<EventFlags> {
+    EventFlags::parse(text.as_bytes()).ok_or_else(|| format!("some of the letters {}", EventFlags::VALID_LETTERS))
 }
 
 pub(super) fn log_format(text: &str) -> ParseResult<LogFormat> {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 mod gated;
+mod keyspace_events;
 mod state_transfer;
 
 use self::gated::Gated;

@@ -7,6 +7,7 @@ mod collections;
 mod concurrent;
 mod costs;
 mod differential;
+mod events;
 mod examples;
 mod faults;
 mod floods;

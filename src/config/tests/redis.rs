@@ -7,7 +7,11 @@ fn redis_port_is_off_without_a_valid_address() {
     assert_eq!(load(&node0(&[])).unwrap().redis_listen, None);
     let config = load(&node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6380")])).unwrap();
     assert_eq!(config.redis_listen.unwrap().port(), 6380);
-    for (name, value) in [("CAUSEWAY_REDIS_LISTEN", "6380"), ("CAUSEWAY_REDIS_MAX_CONNECTIONS", "0")] {
+    for (name, value) in [
+        ("CAUSEWAY_REDIS_LISTEN", "6380"),
+        ("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "KEq"),
+        ("CAUSEWAY_REDIS_MAX_CONNECTIONS", "0"),
+    ] {
         assert!(matches!(&problems(&node0(&[(name, value)]))[..], [problem] if problem.contains(name)), "{name}");
     }
 }

@@ -2,6 +2,7 @@
 //! does, before it changes a key.
 
 mod client;
+mod config;
 mod counters;
 mod elements;
 mod expiry;

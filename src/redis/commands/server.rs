@@ -1,25 +1,13 @@
-//! Commands that describe the server, other than [`INFO`](super::info). They answer what libraries and tools need to go
+//! Commands that describe the server, other than [`INFO`](super::info) and [`CONFIG`](super::config). They answer what libraries and tools need to go
 //! on, and nothing that needs the scope `status`.
 
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::redis::glob::Glob;
 use crate::redis::reply::{Reply, check_size};
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
 pub(super) const REDIS_VERSION: &str = "7.0.0";
-
-const SETTINGS: [(&str, &str); 8] = [
-    ("appendfsync", "always"),
-    ("appendonly", "yes"),
-    ("databases", "16"),
-    ("maxmemory", "0"),
-    ("maxmemory-policy", "noeviction"),
-    ("notify-keyspace-events", ""),
-    ("save", ""),
-    ("timeout", "0"),
-];
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
@@ -30,22 +18,6 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
         return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
     }
     format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
-}
-
-pub(super) fn config(call: &mut Call) -> Result<Reply> {
-    let subcommand = call.bytes()?;
-    if !subcommand.eq_ignore_ascii_case(b"get") || call.args.len() == 0 {
-        return Err(subcommand_error(call, subcommand));
-    }
-    let matches = |pattern: &[u8], name: &str| {
-        Glob::new(&pattern.to_ascii_lowercase()).is_ok_and(|glob| glob.matches(name.as_bytes()))
-    };
-    let max_connections = call.server.max_connections.to_string();
-    Ok(Reply::map(SETTINGS.into_iter().chain([("maxclients", &*max_connections)]).filter_map(|(name, value)| {
-        let pattern = call.args.clone().find(|pattern| matches(pattern, name))?;
-        // A client finds a setting under its own spelling.
-        Some((if pattern.eq_ignore_ascii_case(name.as_bytes()) { pattern } else { name.as_bytes() }, value))
-    })))
 }
 
 /// `valkey-cli` goes on after this error, and after no other.

@@ -8,8 +8,8 @@ use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Messages, Scans, 
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::{
-    CommandSpec, client, command, counters, elements, expiry, hashes, info, keys, pubsub, replication, scans, server,
-    session, sets, strings, transactions,
+    CommandSpec, client, command, config, counters, elements, expiry, hashes, info, keys, pubsub, replication, scans,
+    server, session, sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, Set};
 
@@ -173,8 +173,8 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Connection, "quit", -1, Open, session::quit, "", "Closes the connection").with(&[Closes]),
 
     command(Server, "info", -1, Keyless, info::info, "[section ...]", "Describes the node"),
-    command(Server, "config", -2, Keyless, server::config, "GET pattern [pattern ...]",
-        "Returns the settings of a Redis that behaves like the node"),
+    command(Server, "config", -2, Keyless, config::config, "GET pattern [pattern ...]|SET notify-keyspace-events flags",
+        "Returns settings, or chooses the keyspace notifications").with(&[Alone]),
     command(Server, "command", -1, Keyless, server::command, "[COUNT|LIST|INFO [name ...]|DOCS [name ...]]",
         "Describes the commands"),
     command(Server, "readonly", 1, Keyless, server::readonly, "", "Tells tools that this is no Redis Cluster"),

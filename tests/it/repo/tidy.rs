@@ -29,7 +29,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("signals", &[]),
     ("text", &[]),
     ("usage", &[]),
-    ("config", &["causality", "security", "text", "observability"]),
+    ("config", &["causality", "types", "security", "text", "observability"]),
     ("cli", &["backup", "security"]),
 ];
 

@@ -1,0 +1,122 @@
+//! Keyspace notifications, as the sink gets them.
+
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+
+use futures_util::FutureExt;
+
+use super::*;
+use crate::causality::{Hlc, WallMs};
+use crate::types::{
+    Change, CollectionType, EventFlags, Expiry, Key, Keyspace, KeyspaceError, KeyspaceLimits, Life, Message,
+};
+
+struct RecordingSink {
+    storage: Arc<Gated>,
+    has_subscribers: AtomicBool,
+    /// Each message, and whether the store had a record under its payload.
+    heard: Mutex<Vec<(String, bool)>>,
+}
+
+impl MessageSink for RecordingSink {
+    fn deliver(&self, messages: &[Message]) {
+        for Message { channel, payload, .. } in messages {
+            let [channel, key] = [channel, payload].map(|bytes| str::from_utf8(bytes).unwrap());
+            let is_stored = !self.storage.siblings(key).unwrap().is_empty();
+            let event = channel.trim_start_matches("__keyevent@0__:");
+            lock(&self.heard).push((format!("{event} {}", key.trim_end()), is_stored));
+        }
+    }
+
+    fn lose(&self) {
+        panic!("no message is lost");
+    }
+
+    fn has_event_subscribers(&self) -> bool {
+        self.has_subscribers.load(Ordering::SeqCst)
+    }
+}
+
+impl RecordingSink {
+    fn take(&self) -> Vec<String> {
+        lock(&self.heard).drain(..).map(|(message, _)| message).collect()
+    }
+}
+
+fn start_with_sink(flags: &str) -> (RunningNode, Arc<RecordingSink>) {
+    let storage = Arc::new(Gated::default());
+    let running = start_on(storage.clone(), AdmissionLimit { bytes: 64 << 20, ..ROOMY });
+    let sink = Arc::new(RecordingSink { storage, has_subscribers: true.into(), heard: Mutex::default() });
+    running.handle.set_message_sink(sink.clone());
+    running.handle.set_event_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
+    tokio::spawn(running.handle.clone().keep_announcing_expired());
+    (running, sink)
+}
+
+fn ending(key: &str, at: WallMs) -> (Key, Change) {
+    (key.into(), Change::Set("v".into(), Life::Until(Expiry { stamp: Hlc(1), at, ttl_ms: 1 })))
+}
+
+async fn run(node: &NodeHandle, commands: impl FnOnce(&mut Keyspace) -> Result<(), KeyspaceError>) {
+    let limits = KeyspaceLimits { key_bytes: 100, value_bytes: 100, op_keys: 10, op_bytes: 16 << 20 };
+    let reader = node.reader().unwrap();
+    let mut keys = Keyspace::new(reader.snapshot.records(), limits, reader.now);
+    commands(&mut keys).unwrap();
+    node.write(Write::new(keys.into_changes().unwrap())).await.unwrap();
+}
+
+#[tokio::test]
+async fn events_of_a_commit_keep_their_place_among_its_messages() {
+    let (running, sink) = start_with_sink("E$");
+    let gate = sink.storage.gate.lock().await;
+    let writes = ["a", "b", "c"].map(|key| {
+        let message = Message { channel: b"said"[..].into(), payload: key.as_bytes().into(), is_sharded: false };
+        running.handle.write(Write { messages: vec![message], ..write(key, "v") })
+    });
+    let mut writes = Box::pin(futures_util::future::try_join_all(writes));
+    assert!(writes.as_mut().now_or_never().is_none());
+    drop(gate);
+    writes.await.unwrap();
+    assert!(lock(&sink.heard).iter().all(|(_, is_stored)| *is_stored));
+    assert_eq!(sink.take(), ["set a", "said a", "set b", "said b", "set c", "said c"]);
+}
+
+#[tokio::test]
+async fn removals_are_silent() {
+    let (running, sink) = start_with_sink("EA");
+    let node = &running.handle;
+    let members = ReplicaOptions::new("test", NodeId(0), Vec::new()).max_removed_elements + 1;
+    let add = |keys: &mut Keyspace, member: u64| keys.put_element("s", CollectionType::Set, &member.to_be_bytes(), b"");
+    run(node, |keys| (0..members).try_for_each(|member| add(keys, member).map(drop))).await;
+    run(node, |keys| keys.delete("s").map(drop)).await;
+    run(node, |keys| add(keys, members).map(drop)).await;
+    node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
+    assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
+    let records = |key| sink.storage.siblings(key).map(|it| it.len() as u64 + it.tally.records()).unwrap();
+    assert!(records("s") > members);
+    tokio::spawn(node.clone().keep_removing_expired());
+    wait_until(|| (records("s"), records("old")) == (2, 0)).await;
+    node.write(write("last", "v")).await.unwrap();
+    assert_eq!(sink.take(), ["set last"]);
+}
+
+#[tokio::test]
+async fn keys_beyond_the_memory_of_the_schedule_are_announced_in_order() {
+    let (running, sink) = start_with_sink("Ex");
+    let node = &running.handle;
+    sink.has_subscribers.store(false, Ordering::SeqCst);
+    // These keys take 12 MB. An attempt counts only if the subscriber comes before their end.
+    let names = Vec::from_iter((0..300).map(|number| format!("{number:03}")));
+    for ttl_ms in [500, 2_000, 8_000, 32_000] {
+        let end = WallMs(node.cluster_time().0 + ttl_ms);
+        node.write(Write::new(names.iter().map(|name| ending(&format!("{name:40000}"), end)).collect())).await.unwrap();
+        assert_eq!(sink.take(), [""; 0]);
+        if node.cluster_time() < end {
+            sink.has_subscribers.store(true, Ordering::SeqCst);
+            tokio::time::sleep(Duration::from_millis(end.0.saturating_sub(node.cluster_time().0))).await;
+            wait_until(|| lock(&sink.heard).len() >= names.len()).await;
+            return assert_eq!(sink.take(), Vec::from_iter(names.iter().map(|name| format!("expired {name}"))));
+        }
+    }
+    panic!("the keys were not written in time");
+}

@@ -1,0 +1,217 @@
+//! Keyspace notifications, as clients get them.
+
+use serde_json::json;
+
+use super::access::{client_with, node_with};
+use super::client::Client;
+use super::pubsub::next_message;
+use super::{RedisNode, cluster, until_newer};
+use crate::support::tokens::issue;
+
+const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
+
+/// Commands in their order, each with its events, and with those of Redis if they differ.
+pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
+    ("SET a 1", "new a, set a", None),
+    ("SET a 1", "set a", None),
+    ("SET a 2 NX", "", None),
+    ("SET a 2 EX 1000", "set a, expire a", None),
+    ("SET a 2 EX 1000", "expire a", Some("set a, expire a")),
+    ("SET a 3 KEEPTTL", "set a", None),
+    ("INCR a", "incrby a", None),
+    ("DECRBY a 0", "incrby a", None),
+    ("PERSIST a", "persist a", None),
+    ("PERSIST a", "", None),
+    ("EXPIREAT a 9000000000", "expire a", None),
+    ("EXPIREAT a 9000000000", "expire a", None),
+    ("GETSET a 1", "set a", None),
+    ("INCRBYFLOAT a 0.5", "set a", Some("incrbyfloat a")),
+    ("APPEND a x", "set a", Some("append a")),
+    ("SETRANGE a 1 x", "set a", Some("setrange a")),
+    ("GETEX a EX 1000", "expire a", None),
+    ("RENAME a b", "del a, new b, set b, expire b", Some("new b, rename_from a, rename_to b")),
+    ("EXPIRE b -1", "del b", None),
+    ("DEL a b", "", None),
+    ("EXPIRE a 1000", "", None),
+    ("MSET b 1 a 1", "new a, set a, new b, set b", Some("new b, set b, new a, set a")),
+    ("GETDEL a", "del a", None),
+    ("UNLINK b", "del b", None),
+    ("INCR n", "new n, incrby n", None),
+    ("MULTI; INCR n; INCR n; EXPIRE n 1000; EXEC", "incrby n, expire n", Some("incrby n, incrby n, expire n")),
+    ("DEL n", "del n", None),
+    ("DEL n", "", None),
+    ("MULTI; SET a 1; DEL a; EXEC", "", Some("new a, set a, del a")),
+    ("HSET h a 1 b 1 c 1", "new h, hset h", None),
+    ("HSET h a 1", "hset h", None),
+    ("HSETNX h a 2", "", None),
+    ("PEXPIRE h 1000000", "expire h", None),
+    ("HINCRBY h a 1", "hincrby h", None),
+    ("HINCRBY h d 1", "hincrby h", None),
+    ("HDEL h a b", "hdel h", None),
+    ("HDEL h a", "", None),
+    ("PERSIST h", "persist h", None),
+    ("HDEL h c d", "del h", Some("hdel h, del h")),
+    ("SADD s a b c", "new s, sadd s", None),
+    ("SADD s a", "", None),
+    ("SREM s a", "srem s", None),
+    ("SREM s a", "", None),
+    ("SMOVE s t b", "srem s, new t, sadd t", None),
+    ("SUNIONSTORE u s t", "new u, sadd u", Some("new u, sunionstore u")),
+    ("SPOP u", "srem u", Some("spop u")),
+    ("SET u 1", "set u", None),
+    ("DEL s t", "del s, del t", None),
+    ("FLUSHDB", "del u", Some("")),
+];
+
+/// A subscriber to all events of database 0, and a client of the same server.
+pub(super) struct Listener {
+    subscriber: Client,
+    pub(super) client: Client,
+}
+
+impl Listener {
+    pub(super) fn connect(port: u16) -> Self {
+        let [mut subscriber, client] = [port; 2].map(Client::connect);
+        subscriber.call("PSUBSCRIBE __keyevent@0__:*");
+        subscriber.call("SUBSCRIBE end");
+        Self { subscriber, client }
+    }
+
+    /// Returns the next event and its key, or `None` for a message.
+    fn next(&mut self) -> Option<String> {
+        let message = next_message(&mut self.subscriber);
+        Some(format!("{} {}", message[0].as_str()?.strip_prefix("__keyevent@0__:")?, message[1].as_str()?))
+    }
+
+    #[track_caller]
+    fn expect(&mut self, events: &str) {
+        events.split(", ").for_each(|event| assert_eq!(self.next().as_deref(), Some(event), "of {events}"));
+    }
+
+    /// Returns the events before the next message.
+    fn until_message(&mut self) -> String {
+        Vec::from_iter(std::iter::from_fn(|| self.next())).join(", ")
+    }
+
+    /// Runs commands, and returns all events since the last call.
+    pub(super) fn events_of(&mut self, commands: &str) -> String {
+        self.client.call(commands);
+        self.client.call("PUBLISH end .");
+        self.until_message()
+    }
+}
+
+#[tokio::test]
+async fn events_name_the_effect_of_commands() {
+    let node = RedisNode::start(&ALL_EVENTS).await;
+    let mut listener = Listener::connect(node.port);
+    for (commands, events, _) in CASES {
+        assert_eq!(listener.events_of(commands), *events, "{commands}");
+    }
+}
+
+#[tokio::test]
+async fn flags_choose_channels_and_classes() {
+    let mut node = RedisNode::start(&[("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "K$")]).await;
+    let (mut subscriber, mut client) = (node.client(), node.client());
+    subscriber.call("PSUBSCRIBE __key*");
+    client.call("SELECT 3");
+    client.ask(&[b"SET", b"\xff", b"1", b"EX", b"1000"]);
+    for flags in ["A", "KE", "Eg"] {
+        client.call(&format!("CONFIG SET notify-keyspace-events {flags}; SET {flags} 1"));
+        client.call(&format!("DEL {flags}"));
+    }
+    assert_eq!(next_message(&mut subscriber), json!(["__keyspace@3__:\\xff", "set"]));
+    assert_eq!(next_message(&mut subscriber), json!(["__keyevent@3__:del", "Eg"]));
+    client.expect_error("CONFIG SET notify-keyspace-events KEA save 1", "immutable");
+    assert!(client.call("MULTI; CONFIG SET notify-keyspace-events KEA; EXEC").to_string().contains("transaction"));
+    assert_eq!(client.call("CONFIG GET notify-*"), json!(["notify-keyspace-events", "gE"]));
+    node.process.crash();
+    node.process = node.launch.start_ready().await;
+    assert_eq!(node.client().call("CONFIG GET notify-keyspace-events")[1], "$K");
+}
+
+#[tokio::test]
+async fn readers_turn_events_on_and_only_admins_turn_them_off() {
+    let issued = ["write", "read", "admin"].map(|scope| issue(&[scope, "--scope", scope]));
+    let (node, _file) = node_with(&issued.each_ref()).await;
+    let [mut writer, mut reader, mut admin] = issued.each_ref().map(|issued| client_with(&node, issued));
+    writer.expect_error("CONFIG SET notify-keyspace-events KEA", "lacks the scope 'read'");
+    reader.call("CONFIG SET notify-keyspace-events Egx; CONFIG SET notify-keyspace-events KEA");
+    reader.expect_error("CONFIG SET notify-keyspace-events Egx", "lacks the scope 'admin'");
+    assert_eq!(reader.call("CONFIG GET notify-keyspace-events")[1], "AKE");
+    assert_eq!(admin.call("CONFIG SET notify-keyspace-events E; CONFIG GET notify-keyspace-events")[1], "E");
+}
+
+#[tokio::test]
+async fn each_key_that_ends_is_announced_once_even_after_a_restart() {
+    let mut node = RedisNode::start(&[("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "Ex")]).await;
+    // An attempt counts only if its changes come before the end.
+    for ttl_ms in [1_000, 4_000, 16_000, 64_000] {
+        let mut client = node.client();
+        let end = client.time_ms() + ttl_ms;
+        client.call("FLUSHALL; HSET hash f 1; SADD set m; INCR counter; SADD emptied m");
+        client.call("MSET string 1 renewed 1 kept 1 overwritten 1 deleted 1");
+        for key in ["hash", "set", "counter", "emptied", "string", "renewed", "kept", "overwritten", "deleted"] {
+            client.call(&format!("PEXPIREAT {key} {end}"));
+        }
+        node.process.crash();
+        node.process = node.launch.start_ready().await;
+        let mut listener = Listener::connect(node.port);
+        listener.client.call(&format!("PEXPIREAT renewed {}; PERSIST kept; SET overwritten 2", end + 50));
+        listener.client.call("DEL deleted; SREM emptied m; INCR counter; HSET hash g 1");
+        if listener.client.time_ms() >= end {
+            continue;
+        }
+        listener.client.until_after(end).await;
+        for key in ["counter", "hash", "set", "string", "renewed"] {
+            assert_eq!(listener.next(), Some(format!("expired {key}")));
+            assert_eq!(listener.client.call(&format!("EXISTS {key}")), 0);
+        }
+        listener.client.call("SET string 2; DEL hash; SET last 1 PX 1");
+        return assert_eq!(listener.next().unwrap(), "expired last");
+    }
+    panic!("the node did not restart in time");
+}
+
+#[tokio::test]
+async fn a_value_that_is_replaced_right_after_its_end_has_expired_first() {
+    let node = RedisNode::start(&ALL_EVENTS).await;
+    let mut listener = Listener::connect(node.port);
+    for _ in 0..10 {
+        listener.client.call("SET k 1 PX 1");
+        let now = listener.client.time_ms();
+        listener.client.until_after(now).await;
+        listener.client.call("INCR k");
+        assert_eq!(listener.events_of("DEL k"), "new k, set k, expire k, expired k, new k, incrby k, del k");
+    }
+}
+
+#[tokio::test]
+async fn each_node_announces_what_changes_there() {
+    let (cluster, ports) = cluster(&ALL_EVENTS).await;
+    let mut listeners = ports.map(Listener::connect);
+    cluster.api(0).set("http", "1").await;
+    listeners[0].client.call("HSET cart a 1; SET gone 1 PX 1");
+    cluster.until_converged().await;
+    for listener in &mut listeners {
+        let mut events = [(); 8].map(|()| listener.next().unwrap());
+        events.sort_by_key(|event| event.split(' ').nth(1).map(str::to_owned));
+        let expected = "new cart, hset cart, new gone, set gone, expire gone, expired gone, new http, set http";
+        assert_eq!(events.join(", "), expected);
+    }
+
+    cluster.cut_off(2);
+    let [first, _, last] = &mut listeners;
+    for command in ["SET both older", "INCR n", "HSET cart b 1", "SET late 1 PX 1"] {
+        last.client.call(command);
+    }
+    let late = "new late, set late, expire late, expired late";
+    last.expect(&format!("new both, set both, new n, incrby n, hset cart, {late}"));
+    until_newer(&mut first.client, &mut last.client).await;
+    assert_eq!(first.events_of("SET both newer; DEL cart; INCR n"), "new both, set both, del cart, new n, incrby n");
+    cluster.heal();
+    cluster.until_converged().await;
+    first.expect(&format!("incrby n, new cart, hset cart, {late}"));
+    assert_eq!(last.until_message(), "set both, hdel cart, incrby n");
+}
