@@ -11,6 +11,7 @@ use causeway::http::{self, HttpOptions};
 use causeway::listen::{self, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway::node::NodeHandle;
 use causeway::observability::metrics::watches::{self, LimitWatch};
+use causeway::redis::scripts::ScriptLimits;
 use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replication::{self, EndpointOptions};
 use causeway::requests::RequestMetrics;
@@ -204,8 +205,10 @@ fn redis_options(
     let http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes, .. } = api.limits;
     // One command can read what one command can write.
     let answer_bytes = answer_bytes.max(request_bytes);
+    let scripts =
+        ScriptLimits { time: Duration::from_millis(config.max_script_ms), memory_bytes: config.max_script_bytes };
     RedisOptions {
-        limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes },
+        limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes, scripts },
         bodies,
         answers,
         pubsub_bytes: config.max_pubsub_bytes,

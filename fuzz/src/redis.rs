@@ -10,6 +10,7 @@ use causeway::budget::Budget;
 use causeway::causality::NodeId;
 use causeway::listen::{Endpoints, ListenOptions, WireProtocol};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway::redis::scripts::ScriptLimits;
 use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replica::{ReplicaOptions, Seed};
 use causeway::requests::RequestMetrics;
@@ -23,9 +24,10 @@ pub const WIDE: RedisLimits = RedisLimits {
     request_bytes: 256 << 10,
     entries: 10_000,
     answer_bytes: 256 << 10,
+    scripts: ScriptLimits { time: Duration::from_millis(20), memory_bytes: 1 << 20 },
 };
 const NARROW: RedisLimits =
-    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, answer_bytes: 256 };
+    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, answer_bytes: 256, ..WIDE };
 
 /// The ends of a connection that has no socket.
 pub const IN_MEMORY: Endpoints = Endpoints { remote: NOWHERE, local: NOWHERE, descriptor: -1 };

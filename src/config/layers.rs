@@ -106,6 +106,8 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("max_connections", Some("4096"), "Maximum open connections on each HTTP port"),
     setting("redis_max_connections", Some("10240"), "Maximum open connections on the Redis port"),
+    setting("max_script_ms", Some("1000"), "Time limit of a Lua script; other writes wait for it"),
+    setting("max_script_bytes", Some("12582912"), "Memory limit of a Lua script"),
     setting(
         "min_free_bytes",
         Some("1073741824"),

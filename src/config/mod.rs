@@ -68,6 +68,8 @@ pub struct Config {
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,
     pub redis_max_connections: usize,
+    pub max_script_ms: u64,
+    pub max_script_bytes: usize,
     /// How many bytes the bodies of all requests in progress may have together.
     pub max_bodies_bytes: usize,
     /// How many bytes of large answers may wait for clients to read them.
@@ -206,6 +208,8 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         redis_listen,
         event_flags: values.optional_text("notify_keyspace_events", parse::event_flags).flatten().unwrap_or_default(),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
+        max_script_ms: values.limit("max_script_ms", 10..=5_000),
+        max_script_bytes: values.limit("max_script_bytes", 1 << 20..=1 << 30) as usize,
         max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
         max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
         max_pubsub_bytes: values.limit("max_pubsub_bytes", 1 << 20..=1 << 36) as usize,

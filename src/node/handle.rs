@@ -111,7 +111,8 @@ impl NodeHandle {
         Ok(self.shared.writes.reserve(bytes)?)
     }
 
-    pub(super) fn check_writable(&self) -> Result<(), SubmitError> {
+    /// Returns the reason why the node takes no write at all, if there is one.
+    pub fn check_writable(&self) -> Result<(), SubmitError> {
         if self.is_draining() {
             return Err(Draining.into());
         }

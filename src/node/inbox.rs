@@ -28,11 +28,13 @@ pub(super) struct Inbox {
 
 pub(super) struct InboxClosed;
 
+/// A command with its bytes of keys and values, if it is a client's write.
+pub(super) type QueuedCommand = (Command, usize);
+
 #[derive(Default)]
 struct InboxState {
-    /// Each command with its bytes of keys and values, if it is a client's write.
-    commands: VecDeque<(Command, usize)>,
-    /// The sum of these bytes.
+    commands: VecDeque<QueuedCommand>,
+    /// The sum of their bytes.
     bytes: usize,
     is_closed: bool,
     /// The last one is woken first, because it has the warmest caches.
@@ -80,7 +82,7 @@ impl Inbox {
     }
 
     /// Takes the next commands, and wakes the other writer if some remain.
-    pub(super) fn take(&self) -> Vec<Command> {
+    pub(super) fn take(&self) -> Vec<QueuedCommand> {
         let mut state = lock(&self.state);
         let (mut taken, before) = (Vec::with_capacity(state.commands.len().min(MAX_COMMANDS_IN_A_ROW)), state.bytes);
         while taken.len() < MAX_COMMANDS_IN_A_ROW
@@ -88,7 +90,7 @@ impl Inbox {
             && let Some((command, bytes)) = state.commands.pop_front()
         {
             state.bytes -= bytes;
-            taken.push(command);
+            taken.push((command, bytes));
         }
         if !state.commands.is_empty()
             && let Some(sleeper) = state.sleepers.pop()
@@ -96,6 +98,17 @@ impl Inbox {
             sleeper.unpark();
         }
         taken
+    }
+
+    /// Puts back commands that a writer had no time for. All waiting transactions keep their order, but let the other
+    /// commands go first.
+    pub(super) fn put_back(&self, commands: Vec<QueuedCommand>) -> Result<(), InboxClosed> {
+        self.change(|state| {
+            state.bytes += commands.iter().map(|(_, bytes)| bytes).sum::<usize>();
+            commands.into_iter().rev().for_each(|command| state.commands.push_front(command));
+            state.commands.make_contiguous().sort_by_key(|(command, _)| matches!(command, Command::Transaction(..)));
+            true
+        })
     }
 
     /// Waits until there may be commands to take, or for the timeout.

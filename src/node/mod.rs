@@ -57,6 +57,7 @@ pub use state_transfer::{TransferProgress, TransferTotals};
 pub use transaction::KeyReader;
 pub use versions::OlderPeer;
 pub use waiting::{NotReached, OriginGap};
+pub use writers::TRANSACTION_STACK_BYTES;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};

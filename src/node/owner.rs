@@ -76,7 +76,7 @@ struct Installation {
 
 impl Owner {
     /// Carries out commands. Returns the next change of the store, unless one is under way.
-    pub(super) fn step(&mut self, commands: Vec<Command>) -> Option<Work> {
+    pub(super) fn step(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
             self.take(command);
         }

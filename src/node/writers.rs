@@ -5,12 +5,19 @@
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
+use super::command::Command;
 use super::committer::Committer;
 use super::inbox::{Inbox, InboxClosed};
 use super::owner::Owner;
+
+/// After so long, the owner begins no further transaction in its step. Then peers and commits get their turn.
+const STEP_TIME: Duration = Duration::from_millis(10);
+/// The stack of a thread that runs transactions. The compiler of scripts recurses. Only the part in use takes memory.
+pub const TRANSACTION_STACK_BYTES: usize = 16 << 20;
 
 pub(super) struct Writers {
     pub(super) owner: Mutex<Owner>,
@@ -30,7 +37,8 @@ impl Drop for ClosingGuard<'_> {
 impl Writers {
     /// Starts both threads. The returned one ends last, and then drops `ended`.
     pub(super) fn spawn(self, ended: oneshot::Sender<()>) -> io::Result<JoinHandle<()>> {
-        let (first, named) = (Arc::new(self), |name: &str| thread::Builder::new().name(name.to_owned()));
+        let named = |name: &str| thread::Builder::new().name(name.to_owned()).stack_size(TRANSACTION_STACK_BYTES);
+        let first = Arc::new(self);
         let second = first.clone();
         let second = named("write-1").spawn(move || second.run())?;
         named("write-0").spawn(move || {
@@ -51,7 +59,15 @@ impl Writers {
     fn take_turn(&self) -> Result<(), InboxClosed> {
         let mut owner = self.owner.lock().map_err(|_| InboxClosed)?;
         // Commands are taken under the lock, which keeps them in order.
-        let work = owner.step(self.inbox.take());
+        let (mut commands, mut first_transaction) = (self.inbox.take(), None);
+        let is_due = |(command, _): &mut (Command, usize)| {
+            !matches!(command, Command::Transaction(..))
+                || first_transaction.get_or_insert_with(Instant::now).elapsed() < STEP_TIME
+        };
+        let work = owner.step(commands.extract_if(.., is_due).map(|(command, _)| command));
+        if !commands.is_empty() {
+            self.inbox.put_back(commands)?;
+        }
         let (has_stopped, timeout) = (owner.has_stopped(), owner.timeout());
         drop(owner);
         match work {

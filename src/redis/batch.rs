@@ -1,7 +1,10 @@
 //! A batch: consecutive steps of a connection that run on one keyspace, and so become at most one op.
 
+mod scripted;
+
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,10 +12,11 @@ use tokio::task::spawn_blocking;
 
 use super::call::{Call, ClientSession};
 use super::commands::{Access, Flag};
-use super::error::{CommandError, Reach, Result, refusal};
+use super::error::{CommandError, Reach, Result, Shortage, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
+use super::scripts::ScriptTurn;
 use super::stats::BatchStats;
 use super::{RedisLimits, ServerState};
 use crate::causality::Dot;
@@ -22,7 +26,7 @@ use crate::types::{KeyStates, Keyspace, KeyspaceLimits};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);
-/// Short batches never read the clock.
+/// Short batches never read the clock, unless they have scripts.
 const STEPS_PER_CLOCK_READING: usize = 8;
 
 pub(super) struct CommandBatch {
@@ -39,7 +43,9 @@ pub(super) struct BatchOutcome {
     pub(super) replies: ReplyBuffer,
     pub(super) session: ClientSession,
     pub(super) dot: Option<Dot>,
-    _memory: ReplyMemory,
+    memory: ReplyMemory,
+    /// Whether the step after the finished ones has a slow script. Then nothing is written, and the replies are void.
+    needs_long_turn: bool,
 }
 
 /// Returns how many of the steps can be one batch.
@@ -50,6 +56,10 @@ pub(super) fn length(steps: &[Step]) -> usize {
 
 pub(super) fn writes(steps: &[Step]) -> bool {
     steps.iter().flat_map(Step::commands).any(|command| command.spec.access.writes())
+}
+
+fn has_scripts(steps: &[Step]) -> bool {
+    steps.iter().flat_map(Step::commands).any(|command| command.spec.is_about_scripts())
 }
 
 impl CommandBatch {
@@ -68,16 +78,28 @@ impl CommandBatch {
             let _turn = server.scans.acquire().await;
             server.node.until_keys_are_counted().await?;
         }
-        if self.session.is_authenticated && writes(steps) {
-            let bytes = op_bytes.max(steps.iter().map(Step::memory_bytes).sum());
-            let (outcome, dot) = server.node.transact(bytes, trace, |reader| self.run(reader)).await?;
-            Ok(BatchOutcome { dot, ..outcome })
+        if self.session.is_authenticated && has_scripts(steps) {
+            Box::pin(self.submit_with_scripts(server, op_bytes, trace)).await
+        } else if self.session.is_authenticated && writes(steps) {
+            self.write(server, op_bytes, trace, ScriptTurn::default()).await
         } else if self.session.is_authenticated && scans() {
             let _turn = server.scans.acquire().await;
-            spawn_blocking(|| self.read()).await.unwrap_or_else(|_| Err(bug()))
+            spawn_blocking(|| self.read(&ScriptTurn::default())).await.unwrap_or_else(|_| Err(bug()))
         } else {
-            self.read()
+            self.read(&ScriptTurn::default())
         }
+    }
+
+    async fn write(
+        self,
+        server: &ServerState,
+        op_bytes: usize,
+        trace: Option<TraceContext>,
+        turn: ScriptTurn,
+    ) -> Result<BatchOutcome> {
+        let bytes = op_bytes.max(self.steps[self.range.clone()].iter().map(Step::memory_bytes).sum());
+        let (outcome, dot) = server.node.transact(bytes, trace, move |reader| self.run(reader, &turn)).await?;
+        Ok(BatchOutcome { dot, ..outcome })
     }
 
     fn counts_keys(&self) -> bool {
@@ -86,31 +108,43 @@ impl CommandBatch {
         self.session.is_authenticated && commands.iter().any(|command| command.spec.has(Flag::CountsKeys))
     }
 
-    fn read(self) -> Result<BatchOutcome> {
+    fn read(self, turn: &ScriptTurn) -> Result<BatchOutcome> {
         let node = &self.server.node;
         let reader = if self.counts_keys() { node.counted_reader()? } else { node.reader()? };
-        let (outcome, write) = self.run(&reader)?;
+        let (outcome, write) = self.run(&reader, turn)?;
         // Nothing would make this write, so it must not be acknowledged.
         if write.is_empty() { Ok(outcome) } else { Err(bug()) }
     }
 
-    fn run(self, reader: &KeyReader<'_>) -> Result<(BatchOutcome, Write)> {
-        reader.with_records(|records| self.run_on(reader, records))
+    fn run(self, reader: &KeyReader<'_>, turn: &ScriptTurn) -> Result<(BatchOutcome, Write)> {
+        reader.with_records(|records| self.run_on(reader, records, turn))
     }
 
-    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchOutcome, Write)> {
+    fn run_on(
+        self,
+        reader: &KeyReader<'_>,
+        records: &dyn KeyStates,
+        turn: &ScriptTurn,
+    ) -> Result<(BatchOutcome, Write)> {
         let Self { server, steps, range, session, reply_memory: memory } = self;
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
         let (keys, replies) = (Keyspace::new(records, limits, reader.now), ReplyBuffer::new(answer_bytes));
         let stats = BatchStats::new(&server.stats);
-        let mut runner = StepRunner { server: &server, session, keys, reader, replies, memory, stats };
+        let mut runner =
+            StepRunner { server: &server, session, keys, reader, replies, memory, stats, turn, finished: 0 };
         // On a writer thread, a panic would end the node.
-        let finished = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()))?;
-        let StepRunner { session, mut keys, replies, memory, stats, .. } = runner;
+        let result = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()));
+        let StepRunner { session, mut keys, replies, memory, stats, finished, .. } = runner;
+        let needs_long_turn = result.as_ref().is_err_and(|error| error.reach == Reach::Shortage(Shortage::Time));
+        let outcome = BatchOutcome { finished, replies, session, dot: None, memory, needs_long_turn };
+        if needs_long_turn {
+            return Ok((outcome, Write::new(Vec::new())));
+        }
+        result?;
         stats.finish();
         let write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
-        Ok((BatchOutcome { finished, replies, session, dot: None, _memory: memory }, write))
+        Ok((outcome, write))
     }
 }
 
@@ -127,13 +161,16 @@ struct StepRunner<'a> {
     replies: ReplyBuffer,
     memory: ReplyMemory,
     stats: BatchStats<'a>,
+    turn: &'a ScriptTurn,
+    /// How many steps have their reply.
+    finished: usize,
 }
 
 impl StepRunner<'_> {
-    /// Runs steps until the batch is large enough. Returns how many are finished.
-    fn steps(&mut self, steps: &[Step]) -> Result<usize> {
+    /// Runs steps until the batch is large enough.
+    fn steps(&mut self, steps: &[Step]) -> Result<()> {
         let mut began = None;
-        for (count, step) in (1_usize..).zip(steps) {
+        for step in steps {
             match step {
                 Step::Command(command) => self.command(command, None)?,
                 Step::Queued => self.replies.push(&Reply::Status("QUEUED"), self.session.resp)?,
@@ -145,15 +182,16 @@ impl StepRunner<'_> {
                 Step::Fail(error) => self.replies.push_error(error),
             }
             if self.session.flushed_through.is_some() {
-                return Ok(count - 1);
+                break;
             }
-            let is_late = count.is_multiple_of(STEPS_PER_CLOCK_READING)
+            self.finished += 1;
+            let is_late = (self.finished.is_multiple_of(STEPS_PER_CLOCK_READING) || has_scripts(slice::from_ref(step)))
                 && began.get_or_insert_with(Instant::now).elapsed() > TIME_SLICE;
             if is_late || self.keys.is_full() || self.replies.bytes.len() > ALLOWANCE_BYTES {
-                return Ok(count);
+                break;
             }
         }
-        Ok(steps.len())
+        Ok(())
     }
 
     fn transaction(&mut self, commands: &[Invocation]) -> Result<()> {
@@ -169,11 +207,13 @@ impl StepRunner<'_> {
     }
 
     fn command(&mut self, Invocation { spec, raw }: &Invocation, transaction: Option<Instant>) -> Result<()> {
-        let Self { server, session, keys, reader, replies, memory, stats } = self;
+        let Self { server, session, keys, reader, replies, memory, stats, turn, .. } = self;
         let mut args = raw.words();
         args.next();
         stats.begin(spec, keys);
-        let result = spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction });
+        let (name, script_deadline) = (spec.name, None);
+        let result =
+            spec.call(&mut Call { name, args, session, keys, reader, server, transaction, turn, script_deadline });
         stats.end(spec, keys);
         match result {
             Ok(_) if session.flushed_through.is_some() => {}

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::ServerState;
-use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
+use super::error::{NOT_AN_INTEGER, Result, SYNTAX, Shortage, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
 use super::reply::Resp;
+use super::scripts::ScriptTurn;
 use crate::budget::Lease;
 use crate::causality::Dot;
 use crate::node::KeyReader;
@@ -78,8 +79,11 @@ pub(super) struct Call<'a, 'k> {
     /// For walks over many keys. It lacks the changes of this batch.
     pub(super) reader: &'a KeyReader<'a>,
     pub(super) server: &'a ServerState,
-    /// When `EXEC` began, if the command is part of a transaction.
+    /// When `EXEC` or the script began, if the command is part of one.
     pub(super) transaction: Option<Instant>,
+    pub(super) turn: &'a ScriptTurn,
+    /// Set if a script has called the command.
+    pub(super) script_deadline: Option<Instant>,
 }
 
 impl<'a> Call<'a, '_> {
@@ -162,6 +166,9 @@ impl<'a> Call<'a, '_> {
     }
 
     pub(super) fn check_duration(&self) -> Result<()> {
+        if let Some(deadline) = self.script_deadline {
+            return if Instant::now() > deadline { Err(Shortage::Time.into()) } else { Ok(()) };
+        }
         if self.transaction.is_some_and(|began| began.elapsed() > MAX_TRANSACTION) {
             return Err(refusal(
                 "EXECABORT",

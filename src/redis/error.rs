@@ -30,12 +30,14 @@ pub(super) enum Reach {
     Shortage(Shortage),
 }
 
-/// The room that a batch needs, in bytes.
+/// What a batch lacks. The numbers are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shortage {
     /// Among the writes that wait for the disk.
     Admission(usize),
     Replies(usize),
+    /// A script needs a long turn.
+    Time,
 }
 
 pub(super) const SYNTAX: CommandError = error("syntax error");

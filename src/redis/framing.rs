@@ -49,6 +49,15 @@ pub(super) struct RawCommand {
 }
 
 impl RawCommand {
+    pub(super) fn with_usual_room() -> Self {
+        Self { bytes: Vec::with_capacity(USUAL_BYTES), words: 0 }
+    }
+
+    pub(super) fn push_word(&mut self, word: &[u8]) {
+        self.begin_word(word.len());
+        self.bytes.extend_from_slice(word);
+    }
+
     pub(super) fn words(&self) -> Words<'_> {
         Words { bytes: &self.bytes, left: self.words }
     }

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
-//! - A command changes nothing but its keyspace and a copy of its session, so a refused batch leaves no trace.
+//! - A command changes nothing but its keyspace, a copy of its session and the cache of [`scripts`], so a refused batch leaves no trace.
 //! - Memory is bounded ([`memory`]). Load makes a connection wait.
 //! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
 //! - This module does not decide anything about causality, or import `http`.
@@ -27,6 +27,7 @@ mod pipeline;
 mod pubsub;
 mod repeats;
 mod reply;
+pub mod scripts;
 mod socket;
 mod stats;
 mod telemetry;
@@ -45,6 +46,7 @@ use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::memory::Waitlists;
 use self::pubsub::Broker;
+use self::scripts::{ScriptLimits, Scripts};
 use self::stats::ServerStats;
 use crate::budget::Budget;
 use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
@@ -67,6 +69,7 @@ pub struct RedisLimits {
     pub entries: usize,
     /// Bytes of a reply, without its last value.
     pub answer_bytes: usize,
+    pub scripts: ScriptLimits,
 }
 
 #[derive(Debug)]
@@ -95,6 +98,7 @@ struct ServerState {
     options: RedisOptions,
     cursors: ScanCursors,
     scans: Semaphore,
+    scripts: Scripts,
     waitlists: Waitlists,
     broker: Arc<Broker>,
     clients: ClientRegistry,
@@ -116,6 +120,7 @@ impl RedisServer {
             options,
             cursors: ScanCursors::new(),
             scans: Semaphore::new(MAX_SCANS),
+            scripts: Scripts::default(),
             waitlists: Waitlists::default(),
             broker,
             clients: ClientRegistry::default(),

@@ -26,6 +26,8 @@ pub(super) enum Reply {
     Array(Vec<Reply>),
     Set(Vec<Reply>),
     Map(Vec<(Reply, Reply)>),
+    /// The result of a script.
+    Encoded(Box<ReplyBuffer>),
 }
 
 impl Reply {
@@ -43,6 +45,7 @@ impl Reply {
         let content = match self {
             Self::Bulk(bytes) => bytes.len(),
             Self::Verbatim(text) => text.len(),
+            Self::Encoded(encoded) => encoded.bytes.len(),
             Self::Array(items) | Self::Set(items) => items.iter().map(Self::estimated_bytes).sum(),
             Self::Map(pairs) => pairs.iter().flat_map(|(name, value)| [name, value]).map(Self::estimated_bytes).sum(),
             _ => 0,
@@ -108,6 +111,7 @@ pub(super) fn check_size(bytes: usize, limit: usize) -> Result<()> {
 }
 
 /// The encoded replies of a batch.
+#[derive(Debug)]
 pub(super) struct ReplyBuffer {
     pub(super) bytes: Vec<u8>,
     /// The codes of the errors among them.
@@ -135,6 +139,10 @@ impl ReplyBuffer {
                 let is_set = matches!((reply, resp), (Reply::Set(_), Resp::Three));
                 self.number(if is_set { b'~' } else { b'*' }, items.len());
                 items.iter().try_for_each(|item| self.push(item, resp))?;
+            }
+            (Reply::Encoded(encoded), _) => {
+                self.bytes.extend_from_slice(&encoded.bytes);
+                self.errors.extend(&encoded.errors);
             }
             (Reply::Map(pairs), _) => {
                 match resp {
@@ -174,11 +182,11 @@ impl ReplyBuffer {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    fn number(&mut self, kind: u8, number: impl itoa::Integer) {
+    pub(super) fn number(&mut self, kind: u8, number: impl itoa::Integer) {
         self.line(kind, itoa::Buffer::new().format(number).as_bytes());
     }
 
-    fn line(&mut self, kind: u8, text: &[u8]) {
+    pub(super) fn line(&mut self, kind: u8, text: &[u8]) {
         self.bytes.push(kind);
         self.bytes.extend_from_slice(text);
         self.bytes.extend_from_slice(b"\r\n");

@@ -27,6 +27,8 @@ use crate::requests::{RequestMetrics, SECONDS, is_sampled, trace_context};
 pub struct RedisMetrics {
     pub(super) shared: RequestMetrics,
     pub(super) dropped_subscribers: IntCounterVec,
+    pub(super) slow_scripts: IntCounter,
+    pub(super) stopped_scripts: IntCounterVec,
     commands: IntCounterVec,
     errors: IntCounterVec,
     durations: HistogramVec,
@@ -46,8 +48,16 @@ impl RedisMetrics {
             SECONDS.to_vec(),
             registry
         );
+        let slow_scripts = prometheus::register_int_counter_with_registry!(
+            "causeway_redis_slow_scripts_total",
+            "Scripts that had to wait for a long turn.",
+            registry
+        );
+        let stopped_scripts = counter("causeway_redis_stopped_scripts_total", "Scripts that passed a limit.", "limit");
         Self {
             shared,
+            slow_scripts: slow_scripts.expect(UNIQUE),
+            stopped_scripts: stopped_scripts.expect(UNIQUE),
             dropped_subscribers: counter(
                 "causeway_redis_dropped_subscribers_total",
                 "Subscribers that were disconnected because they missed messages.",

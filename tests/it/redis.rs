@@ -18,6 +18,7 @@ mod key_names;
 mod node;
 mod pubsub;
 mod repeats;
+mod scripts;
 mod sizes;
 mod telemetry;
 

@@ -103,12 +103,14 @@ fn clients(Call { server, .. }: &Call, text: &mut InfoText) {
     text.field("tracking_clients", 0);
 }
 
-fn memory(_: &Call, text: &mut InfoText) {
+fn memory(Call { server, .. }: &Call, text: &mut InfoText) {
     let process = usage::status();
     // `redis-cli --stat` takes the first field whose name begins with `used_memory`.
     text.status_bytes("used_memory", process.resident_bytes);
     text.status_bytes("used_memory_rss", process.resident_bytes);
     text.status_bytes("used_memory_peak", process.peak_resident_bytes);
+    text.status("number_of_cached_scripts", server.scripts.cache.count());
+    text.status_bytes("used_memory_scripts", Some(server.scripts.cache.memory_bytes()));
     text.field("maxmemory", 0);
     text.field("maxmemory_human", "0B");
     text.field("maxmemory_policy", "noeviction");

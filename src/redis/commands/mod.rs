@@ -13,6 +13,7 @@ mod pubsub;
 mod random;
 mod replication;
 mod scans;
+mod scripting;
 mod server;
 mod session;
 mod sets;
@@ -27,6 +28,7 @@ use super::error::{Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
 use crate::security::auth::Scope;
+pub(super) use server::REDIS_VERSION;
 pub(super) use table::COMMANDS;
 pub(super) use transactions::wait_for_peers;
 
@@ -67,6 +69,7 @@ enum Group {
     Sets,
     Scans,
     Transactions,
+    Scripts,
     Messages,
     Connection,
     Server,
@@ -85,16 +88,18 @@ pub(super) enum Access {
     Write,
     /// Writes, and reveals a stored value.
     Update,
+    /// May write. Each command that the script calls needs its own scopes.
+    Script,
 }
 
 impl Access {
     pub(super) fn writes(self) -> bool {
-        matches!(self, Self::Write | Self::Update)
+        matches!(self, Self::Write | Self::Update | Self::Script)
     }
 
     fn scopes(self) -> &'static [Scope] {
         match self {
-            Self::Open | Self::Keyless => &[],
+            Self::Open | Self::Keyless | Self::Script => &[],
             Self::Read | Self::Scan => &[Scope::Read],
             Self::Write => &[Scope::Write],
             Self::Update => &[Scope::Read, Scope::Write],
@@ -121,6 +126,8 @@ pub(super) enum Flag {
     OnlyInMulti,
     /// Is refused inside a transaction.
     NotInMulti,
+    /// Is refused inside a script.
+    NotInScripts,
     /// May end the authentication, so the following commands are not parsed ahead.
     LogsOut,
     /// Changes subscriptions, and so which commands may follow. Its function only checks the arguments.
@@ -136,6 +143,44 @@ impl CommandSpec {
 
     pub(super) fn has(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
+    }
+
+    /// Whether the command may have so many words, its name included.
+    pub(super) fn takes(&self, words: usize) -> bool {
+        words as i64 == self.arity || (self.arity < 0 && words as i64 >= -self.arity)
+    }
+
+    /// Returns the first and the last word that is a key, and the step between keys. -1 is the command's last word.
+    fn key_positions(&self) -> [i64; 3] {
+        match self.usage {
+            "key [key ...]" | "newkey key [key ...]" | "shardchannel [shardchannel ...]" | "[shardchannel ...]" => {
+                [1, -1, 1]
+            }
+            "key value [key value ...]" => [1, -1, 2],
+            usage if usage.starts_with("key newkey") => [1, 2, 1],
+            usage if usage.starts_with("key") || usage.starts_with("shardchannel") => [1, 1, 1],
+            _ => [0, 0, 0],
+        }
+    }
+
+    /// Whether the client has the command's scopes, and may use the keys at its [positions](Self::key_positions).
+    pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
+        let [first, last, step] = self.key_positions();
+        let is_key = |at: i64| first > 0 && (at - first) % step == 0 && (last < 0 || at <= last);
+        let mut keys = (1..).zip(args).filter(|(at, _)| is_key(*at));
+        self.access.scopes().iter().all(|scope| call.has(*scope))
+            && keys.all(|(_, key)| call.key_in(call.session.database, key).is_ok())
+    }
+
+    pub(super) fn is_about_scripts(&self) -> bool {
+        self.group == Group::Scripts
+    }
+
+    /// Whether a script may call the command.
+    pub(super) fn is_for_scripts(&self) -> bool {
+        let needs_connection =
+            self.access == Access::Open || self.has(Flag::Subscribes) || self.has(Flag::NotInScripts);
+        !needs_connection && !matches!(self.group, Group::Transactions | Group::Scripts)
     }
 
     pub(super) fn exec() -> &'static Self {
@@ -161,7 +206,7 @@ impl CommandSpec {
     pub(super) fn counted_lookups(&self) -> u64 {
         match (self.group, self.access) {
             (Group::Strings | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
-            (Group::Transactions, _) => 0,
+            (Group::Transactions | Group::Scripts, _) => 0,
             (_, Access::Read) | (Group::Strings, Access::Update) => 1,
             _ => 0,
         }
@@ -197,7 +242,7 @@ impl CommandIndex {
 }
 
 /// Finds a command by its name in any letter case.
-fn find(name: &[u8]) -> Option<&'static CommandSpec> {
+pub(super) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     static INDEX: LazyLock<CommandIndex> = LazyLock::new(|| CommandIndex::new(COMMANDS));
     INDEX.find(name)
 }
@@ -205,7 +250,7 @@ fn find(name: &[u8]) -> Option<&'static CommandSpec> {
 /// Finds the command of a request, and checks the number of its arguments.
 pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
     const QUOTED_BYTES: usize = 128;
-    let (count, name) = (words.len() as i64, words.next().unwrap_or_default());
+    let (count, name) = (words.len(), words.next().unwrap_or_default());
     let Some(spec) = find(name) else {
         let mut quoted = String::new();
         while quoted.len() < QUOTED_BYTES
@@ -215,7 +260,7 @@ pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
         }
         return Err(format!("unknown command '{}', with args beginning with: {quoted}", shown(name)).into());
     };
-    if count == spec.arity || (spec.arity < 0 && count >= -spec.arity) { Ok(spec) } else { Err(wrong_arity(spec.name)) }
+    if spec.takes(count) { Ok(spec) } else { Err(wrong_arity(spec.name)) }
 }
 
 #[cfg(test)]

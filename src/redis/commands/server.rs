@@ -7,7 +7,7 @@ use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::redis::reply::{Reply, check_size};
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
-pub(super) const REDIS_VERSION: &str = "7.0.0";
+pub(in crate::redis) const REDIS_VERSION: &str = "7.0.0";
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
@@ -52,23 +52,16 @@ fn describe(spec: &CommandSpec) -> Reply {
     let flag = match spec.access {
         Access::Open => Some("no_auth"),
         _ if spec.group == Group::Messages => Some("pubsub"),
-        Access::Keyless => None,
+        Access::Keyless | Access::Script => None,
         Access::Read | Access::Scan => Some("readonly"),
         Access::Write | Access::Update => Some("write"),
     };
-    let first_last_step: [i64; 3] = match spec.usage {
-        "key [key ...]" | "newkey key [key ...]" | "shardchannel [shardchannel ...]" | "[shardchannel ...]" => {
-            [1, -1, 1]
-        }
-        "key value [key value ...]" => [1, -1, 2],
-        usage if usage.starts_with("key newkey") => [1, 2, 1],
-        usage if usage.starts_with("key") || usage.starts_with("shardchannel") => [1, 1, 1],
-        _ => [0, 0, 0],
-    };
-    let head = [spec.name.into(), spec.arity.into(), Reply::Set(flag.into_iter().map(Reply::Status).collect())];
+    let no_script = (!spec.is_for_scripts()).then_some("noscript");
+    let flags = [flag, no_script, spec.usage.contains("numkeys").then_some("movablekeys")].into_iter().flatten();
+    let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [(); 4].map(|()| Reply::Set(Vec::new()));
-    Reply::array(head.into_iter().chain(first_last_step.map(Reply::from)).chain(details))
+    Reply::array(head.into_iter().chain(spec.key_positions().map(Reply::from)).chain(details))
 }
 
 /// `redis-cli` shows this as help and hints.
@@ -80,6 +73,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Sets => "set",
         Group::Transactions => "transactions",
         Group::Messages => "pubsub",
+        Group::Scripts => "scripting",
         Group::Connection => "connection",
         Group::Server => "server",
     };

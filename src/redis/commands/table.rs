@@ -1,15 +1,18 @@
 //! All commands. `COMMAND` and the list in docs/redis.md are made from this table.
 
-use super::Access::{Keyless, Open, Read, Scan, Update, Write};
+use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
 use super::Flag::{
-    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, OnlyInMulti, Subscribes, WaitsForPeers,
+    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
+    WaitsForPeers,
 };
-use super::Group::{Connection, Counters, Expiry, Hashes, Keys, Messages, Scans, Server, Sets, Strings, Transactions};
+use super::Group::{
+    Connection, Counters, Expiry, Hashes, Keys, Messages, Scans, Scripts, Server, Sets, Strings, Transactions,
+};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::{
     CommandSpec, client, command, config, counters, elements, expiry, hashes, info, keys, pubsub, replication, scans,
-    server, session, sets, strings, transactions,
+    scripting, server, session, sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, Set};
 
@@ -160,13 +163,26 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         "CHANNELS [pattern]|NUMSUB [channel ...]|NUMPAT|SHARDCHANNELS [pattern]|SHARDNUMSUB [channel ...]",
         "Describes this node's subscriptions"),
 
+    command(Scripts, "eval", -3, Script, |call| scripting::eval(call, false), "script numkeys [key ...] [arg ...]",
+        "Runs a Lua script as one write"),
+    command(Scripts, "evalsha", -3, Script, |call| scripting::evalsha(call, false), "sha1 numkeys [key ...] [arg ...]",
+        "Runs a cached script"),
+    command(Scripts, "eval_ro", -3, Read, |call| scripting::eval(call, true), "script numkeys [key ...] [arg ...]",
+        "Runs a Lua script that only reads"),
+    command(Scripts, "evalsha_ro", -3, Read, |call| scripting::evalsha(call, true),
+        "sha1 numkeys [key ...] [arg ...]", "Runs a cached script that only reads"),
+    command(Scripts, "script", -2, Keyless, scripting::script,
+        "LOAD script|EXISTS sha1 [sha1 ...]|FLUSH [ASYNC|SYNC]|KILL", "Manages this node's cache of scripts")
+        .with(&[Alone]),
+
     command(Connection, "hello", -1, Open, session::hello, "[2|3 [AUTH user token] [SETNAME name]]",
         "Chooses RESP2 or RESP3"),
     command(Connection, "auth", -2, Open, session::auth, "[user] token", "Authenticates with a client token"),
     command(Connection, "select", 2, Keyless, session::select, "index", "Chooses a database from 0 to 15"),
     command(Connection, "client", -2, Keyless, client::client,
         "ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value",
-        "Describes connections, or names this one"),
+        "Describes connections, or names this one")
+        .with(&[NotInScripts]),
     command(Connection, "ping", -1, Keyless, session::ping, "[message]", "Returns PONG or the message"),
     command(Connection, "echo", 2, Keyless, session::echo, "message", "Returns the message"),
     command(Connection, "reset", 1, Open, session::reset, "", "Resets the connection").with(&[Discards, LogsOut]),
@@ -174,10 +190,11 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
 
     command(Server, "info", -1, Keyless, info::info, "[section ...]", "Describes the node"),
     command(Server, "config", -2, Keyless, config::config, "GET pattern [pattern ...]|SET notify-keyspace-events flags",
-        "Returns settings, or chooses the keyspace notifications").with(&[Alone]),
+        "Returns settings, or chooses the keyspace notifications").with(&[Alone, NotInScripts]),
     command(Server, "command", -1, Keyless, server::command, "[COUNT|LIST|INFO [name ...]|DOCS [name ...]]",
         "Describes the commands"),
     command(Server, "readonly", 1, Keyless, server::readonly, "", "Tells tools that this is no Redis Cluster"),
-    command(Server, "role", 1, Keyless, replication::role, "", "Returns master if the node is serving, else slave"),
+    command(Server, "role", 1, Keyless, replication::role, "", "Returns master if the node is serving, else slave")
+        .with(&[NotInScripts]),
     command(Server, "time", 1, Keyless, server::time, "", "Returns cluster time"),
 ];

@@ -138,7 +138,7 @@ pub(super) fn encode(commands: &str) -> Vec<u8> {
     commands.split("; ").map(|command| encode_words(command.split(' ').map(word))).collect::<Vec<_>>().concat()
 }
 
-fn encode_words(words: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+pub(super) fn encode_words(words: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let frame = Frame2::Array(words.map(Frame2::BulkString).collect());
     let mut bytes = vec![0; frame.encode_len(false)];
     resp2::encode::encode(&mut bytes, &frame, false).unwrap();

@@ -3,6 +3,8 @@
 mod events;
 mod pubsub;
 
+mod scripts;
+
 use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -156,8 +158,10 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too. Subscriptions have a test of their own.
-    let missing = all.difference(&succeeded).filter(|name| !name.ends_with("subscribe"));
+    // Redis refuses `READONLY`, too. Subscriptions and scripts have tests of their own.
+    let missing = all
+        .difference(&succeeded)
+        .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
     assert_eq!(Vec::from_iter(missing), ["readonly"]);
 }
 

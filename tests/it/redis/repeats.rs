@@ -19,7 +19,7 @@ use crate::support::api::send;
 use crate::support::tokens::{self, issue};
 use crate::support::until;
 
-async fn set_draining(node: &RedisNode, draining: bool) {
+pub(super) async fn set_draining(node: &RedisNode, draining: bool) {
     let request = node.process.api.request(Method::PUT, "/draining").header("content-type", "application/json");
     assert_eq!(send(request.body(json!({"draining": draining}).to_string())).await.unwrap().status, 200);
 }

@@ -1,0 +1,58 @@
+//! `EVAL` and its kin. The module [`scripts`] runs them.
+
+use super::server::subcommand_error;
+use crate::redis::call::Call;
+use crate::redis::error::{CommandError, Result, coded, error};
+use crate::redis::reply::{OK, Reply};
+use crate::redis::scripts;
+use crate::security::auth::Scope;
+
+const NO_SCRIPT: CommandError = coded("NOSCRIPT", "No matching script. Please use EVAL.");
+
+pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
+    require_keys(call)?;
+    let (source, keys) = (call.bytes()?, key_count(call)?);
+    let script = scripts::load(call, source)?;
+    scripts::run(call, &script, keys, is_read_only)
+}
+
+pub(super) fn evalsha(call: &mut Call, is_read_only: bool) -> Result<Reply> {
+    require_keys(call)?;
+    let (sha, keys) = (call.bytes()?, key_count(call)?);
+    let script = call.server.scripts.cache.find(sha).ok_or(NO_SCRIPT)?;
+    scripts::run(call, &script, keys, is_read_only)
+}
+
+pub(super) fn script(call: &mut Call) -> Result<Reply> {
+    require_keys(call)?;
+    let (cache, subcommand) = (&call.server.scripts.cache, call.bytes()?);
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"load", 1) => call.bytes().and_then(|source| scripts::load(call, source)).map(|script| script.sha[..].into()),
+        (b"exists", 1..) => {
+            call.check_key_count(call.args.len())?;
+            Ok(Reply::array(call.args.clone().map(|sha| cache.find(sha).is_some())))
+        }
+        (b"flush", options) => {
+            if options > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
+                return Err(error("SCRIPT FLUSH only support SYNC|ASYNC option"));
+            }
+            // All clients share the cache, so this needs the rights of `FLUSHALL`.
+            call.require(Scope::Write)?;
+            call.check_covered("", "all keys with the prefix")?;
+            cache.clear();
+            Ok(OK)
+        }
+        (b"kill", 0) => Err(coded("NOTBUSY", "No scripts in execution right now.")),
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+/// A token that can neither read nor write has no use for scripts.
+fn require_keys(call: &Call) -> Result<()> {
+    if call.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
+}
+
+fn key_count(call: &mut Call) -> Result<usize> {
+    let count = usize::try_from(call.integer()?).map_err(|_| error("Number of keys can't be negative"))?;
+    if count <= call.args.len() { Ok(count) } else { Err(error("Number of keys can't be greater than number of args")) }
+}

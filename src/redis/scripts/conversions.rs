@@ -1,0 +1,198 @@
+//! Converts between Lua values and the protocol, as Redis 7.0 does.
+
+use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
+
+use super::limits::{self, StopReason};
+use crate::redis::error::CommandError;
+use crate::redis::reply::{Reply, ReplyBuffer, Resp};
+
+/// A table at this depth of a result becomes an error. Tables may contain themselves.
+const MAX_DEPTH: usize = 128;
+/// The encoder reads the clock once for so many values.
+const VALUES_PER_CLOCK_READING: usize = 256;
+/// The codes that the metrics know. A script's own codes count as the first.
+const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];
+
+/// Returns a number as C's `%.17g` prints it.
+pub(super) fn number_text(number: f64) -> String {
+    const DIGITS: i32 = 17;
+    let scientific = format!("{number:.0$e}", DIGITS as usize - 1);
+    let Some((mantissa, Ok(exponent))) = scientific.split_once('e').map(|(left, right)| (left, right.parse::<i32>()))
+    else {
+        return scientific.to_lowercase();
+    };
+    let trimmed = |text: &str| {
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
+    };
+    if (-4..DIGITS).contains(&exponent) {
+        trimmed(&format!("{number:.0$}", (DIGITS - 1 - exponent) as usize))
+    } else {
+        format!("{}e{exponent:+03}", trimmed(mantissa))
+    }
+}
+
+/// Calls `take` with a value as an argument of a command. Returns `None` if it can't be one.
+pub(super) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    Some(match value {
+        Value::String(text) => take(&text.as_bytes()),
+        Value::Integer(number) if number.unsigned_abs() < 1 << 53 => {
+            take(itoa::Buffer::new().format(*number).as_bytes())
+        }
+        other => take(number_text(as_number(other)?).as_bytes()),
+    })
+}
+
+fn as_number(value: &Value) -> Option<f64> {
+    if let Value::Integer(number) = value { Some(*number as f64) } else { value.as_number() }
+}
+
+fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
+    lua.create_table_from([(tag, value)]).map(Value::Table)
+}
+
+pub(super) fn error_to_lua(lua: &Lua, CommandError { code, message, .. }: &CommandError) -> Result<Value> {
+    tagged(lua, "err", format!("{code} {message}"))
+}
+
+pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value> {
+    let convert = |reply: &Reply| reply_to_lua(lua, reply, resp);
+    let sequence = |items: &mut dyn Iterator<Item = &Reply>, length| {
+        let table = lua.create_table_with_capacity(length, 0)?;
+        (1..).zip(items).try_for_each(|(index, item)| table.raw_seti(index, convert(item)?))?;
+        Ok(Value::Table(table))
+    };
+    match (reply, resp) {
+        (Reply::Status(text), _) => tagged(lua, "ok", *text),
+        (Reply::Integer(number), _) => Ok(Value::Number(*number as f64)),
+        (Reply::Bulk(bytes), _) => lua.create_string(bytes).map(Value::String),
+        (Reply::Verbatim(text), Resp::Two) => text.as_str().into_lua(lua),
+        (Reply::Verbatim(text), Resp::Three) => {
+            tagged(lua, "verbatim_string", lua.create_table_from([("format", "txt"), ("string", text)])?)
+        }
+        (Reply::Null | Reply::NullArray, Resp::Two) => Ok(Value::Boolean(false)),
+        (Reply::Array(items), _) | (Reply::Set(items), Resp::Two) => sequence(&mut items.iter(), items.len()),
+        (Reply::Map(pairs), Resp::Two) => {
+            sequence(&mut pairs.iter().flat_map(|(name, value)| [name, value]), 2 * pairs.len())
+        }
+        (Reply::Set(items), Resp::Three) => {
+            let table = lua.create_table()?;
+            items.iter().try_for_each(|item| table.raw_set(convert(item)?, true))?;
+            tagged(lua, "set", table)
+        }
+        (Reply::Map(pairs), Resp::Three) => {
+            let table = lua.create_table()?;
+            pairs.iter().try_for_each(|(name, value)| table.raw_set(convert(name)?, convert(value)?))?;
+            tagged(lua, "map", table)
+        }
+        (Reply::Null | Reply::NullArray, Resp::Three) => Ok(Value::Nil),
+        (Reply::Encoded(_), _) => Err(mlua::Error::runtime("a script can't read this reply")),
+    }
+}
+
+/// Encodes the result of a script. A small table can stand for a huge reply, so the limits hold here, too.
+pub(super) struct ResultEncoder {
+    buffer: ReplyBuffer,
+    client: Resp,
+    script: Resp,
+    max_bytes: usize,
+    values: usize,
+}
+
+impl ResultEncoder {
+    pub(super) fn encode(result: &Value, client: Resp, script: Resp, max_bytes: usize) -> Result<Reply> {
+        let mut encoder = Self { buffer: ReplyBuffer::new(usize::MAX), client, script, max_bytes, values: 0 };
+        encoder.value(result, 0)?;
+        if let Some(text) = encoder.buffer.bytes.strip_prefix(b"-") {
+            let code = COUNTED_CODES.into_iter().find(|code| text.starts_with(code.as_bytes()));
+            encoder.buffer.errors.push(code.unwrap_or(COUNTED_CODES[0]));
+        }
+        Ok(Reply::Encoded(Box::new(encoder.buffer)))
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        self.values += 1;
+        if self.values.is_multiple_of(VALUES_PER_CLOCK_READING) {
+            limits::check_time()?;
+        }
+        match (value, self.script, self.client) {
+            (Value::String(text), ..) => self.buffer.string(b'$', &text.as_bytes()),
+            (Value::Integer(number), ..) => self.buffer.number(b':', *number),
+            // Redis truncates with a cast of C, which gives the least integer for all that is out of range.
+            (Value::Number(number), ..) if number.abs() < i64::MAX as f64 => self.buffer.number(b':', *number as i64),
+            (Value::Number(_), ..) => self.buffer.number(b':', i64::MIN),
+            (Value::Boolean(truth), Resp::Three, Resp::Three) => {
+                self.buffer.line(b'#', if *truth { b"t" } else { b"f" })
+            }
+            (Value::Boolean(truth), Resp::Three, _) | (Value::Boolean(truth @ true), ..) => {
+                self.buffer.number(b':', u8::from(*truth));
+            }
+            (Value::Table(_), ..) if depth == MAX_DEPTH => self.buffer.line(b'-', b"ERR reached lua stack limit"),
+            (Value::Table(table), ..) => self.table(table, depth + 1)?,
+            (.., Resp::Two) => self.buffer.number(b'$', -1),
+            (.., Resp::Three) => self.buffer.line(b'_', b""),
+        }
+        if self.buffer.bytes.len() > self.max_bytes { Err(limits::stop(StopReason::Memory)) } else { Ok(()) }
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        if let Value::String(text) = table.raw_get("err")? {
+            let last = text.as_bytes().iter().rposition(|byte| !is_line_break(*byte));
+            self.buffer.line(b'-', &one_line(&text)[..last.map_or(0, |last| last + 1)]);
+        } else if let Value::String(text) = table.raw_get("ok")? {
+            self.buffer.line(b'+', &one_line(&text));
+        } else if let Some(number) = as_number(&table.raw_get("double")?) {
+            self.scalar(b',', number_text(number).as_bytes());
+        } else if let Value::String(digits) = table.raw_get("big_number")? {
+            self.scalar(b'(', &one_line(&digits));
+        } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?
+            && let (Value::String(format), Value::String(text)) =
+                (verbatim.raw_get("format")?, verbatim.raw_get("string")?)
+        {
+            let format: Vec<u8> = format.as_bytes().iter().chain(b"   ").take(3).copied().collect();
+            match self.client {
+                Resp::Two => self.buffer.string(b'$', &text.as_bytes()),
+                Resp::Three => self.buffer.string(b'=', &[&format[..], b":", &text.as_bytes()].concat()),
+            }
+        } else if let Value::Table(map) = table.raw_get("map")? {
+            match self.client {
+                Resp::Two => self.buffer.begin_array(2 * count(&map)?),
+                Resp::Three => self.buffer.number(b'%', count(&map)?),
+            }
+            map.for_each(|name, value| self.value(&name, depth).and_then(|()| self.value(&value, depth)))?;
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            self.buffer.number(if self.client == Resp::Two { b'*' } else { b'~' }, count(&set)?);
+            set.for_each(|member, _: Value| self.value(&member, depth))?;
+        } else {
+            let length = table.sequence_values::<Value>().count();
+            self.buffer.begin_array(length);
+            (1..=length).try_for_each(|index| self.value(&table.raw_get(index)?, depth))?;
+        }
+        limits::check_time()
+    }
+
+    /// Adds a type that RESP2 sends as a string.
+    fn scalar(&mut self, kind: u8, text: &[u8]) {
+        match self.client {
+            Resp::Two => self.buffer.string(b'$', text),
+            Resp::Three => self.buffer.line(kind, text),
+        }
+    }
+}
+
+fn count(table: &Table) -> Result<usize> {
+    let mut pairs = 0;
+    let add_one = |_: Value, _: Value| {
+        pairs += 1;
+        Ok(())
+    };
+    table.for_each(add_one).map(|()| pairs)
+}
+
+fn is_line_break(byte: u8) -> bool {
+    matches!(byte, b'\r' | b'\n')
+}
+
+/// A line break would end the reply, and let the script forge the next.
+fn one_line(text: &LuaString) -> Vec<u8> {
+    text.as_bytes().iter().map(|byte| if is_line_break(*byte) { b' ' } else { *byte }).collect()
+}

@@ -1,0 +1,108 @@
+//! The Lua state of a thread. It is made once and then frozen, so that scripts can use it one after the other.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+
+use mlua::chunk::ChunkMode;
+use mlua::debug::Debug;
+use mlua::state::{GcIncParams, GcMode};
+use mlua::{Function, Lua, LuaString, Result, Table, Value, VmState};
+
+use super::cache::{Script, Sha, sha_of};
+use super::{libraries, limits};
+use crate::redis::commands::REDIS_VERSION;
+
+/// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
+const MAX_IDLE_BYTES: usize = 2 << 20;
+/// The size of the heap at which a collection of garbage ends, in percent of the live data. Garbage counts towards the limit.
+const HEAP_GOAL: i32 = 150;
+const COLLECTOR_SPEED: i32 = 400;
+
+const SCRIPT_NAME: &str = "@user_script";
+
+thread_local! {
+    static IDLE: Cell<Option<Box<Interpreter>>> = const { Cell::new(None) };
+}
+
+pub(super) struct Interpreter {
+    pub(super) lua: Lua,
+    /// The function that prelude.lua returns.
+    pub(super) driver: Function,
+    loaded: HashMap<Sha, LoadedScript, foldhash::fast::RandomState>,
+}
+
+#[derive(Clone)]
+pub(super) struct LoadedScript {
+    pub(super) function: Function,
+    pub(super) sha: LuaString,
+}
+
+impl Interpreter {
+    /// Takes the interpreter of this thread. After a panic nobody [puts it back](Self::put_back), so the next is a new one.
+    pub(super) fn take() -> Result<Box<Self>> {
+        IDLE.take().map_or_else(Self::new, Ok)
+    }
+
+    pub(super) fn put_back(self: Box<Self>) {
+        let is_small = || self.lua.used_memory() <= MAX_IDLE_BYTES;
+        if is_small() || (self.lua.gc_collect().is_ok() && is_small()) {
+            IDLE.set(Some(self));
+        }
+    }
+
+    fn new() -> Result<Box<Self>> {
+        let lua = libraries::new_lua()?;
+        let check_caught = lua.create_function(limits::check_caught)?;
+        let sha1hex = lua.create_function(|lua, text: LuaString| lua.create_string(sha_of(&text.as_bytes())))?;
+        // Without line numbers, errors do not name places in the prelude.
+        let compiler = libraries::compiler().set_debug_level(0);
+        let prelude = lua.load(include_str!("prelude.lua")).set_name("=library").set_compiler(compiler);
+        let (script_line, log) = (lua.create_function(script_line)?, lua.create_function(log)?);
+        let driver = prelude.call((check_caught, script_line, sha1hex, log, REDIS_VERSION))?;
+        freeze(&lua.globals())?;
+        lua.type_metatable::<LuaString>().as_ref().map_or(Ok(()), freeze)?;
+        // The globals never change, so the interpreter may look them up when it loads a script.
+        lua.globals().set_safeenv(true);
+        lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().goal(HEAP_GOAL).step_multiplier(COLLECTOR_SPEED)));
+        lua.set_interrupt(|_| limits::check_time().map(|()| VmState::Continue));
+        Ok(Box::new(Self { lua, driver, loaded: HashMap::default() }))
+    }
+
+    /// Prepares for a run of the script.
+    pub(super) fn load(&mut self, script: &Script) -> Result<LoadedScript> {
+        libraries::reset(&self.lua)?;
+        if let Some(loaded) = self.loaded.get(&script.sha) {
+            return Ok(loaded.clone());
+        }
+        let chunk = self.lua.load(&*script.bytecode).set_name(SCRIPT_NAME).set_mode(ChunkMode::Binary);
+        let loaded = LoadedScript { function: chunk.into_function()?, sha: self.lua.create_string(script.sha)? };
+        self.loaded.insert(script.sha, loaded.clone());
+        Ok(loaded)
+    }
+}
+
+/// Returns the line of the script's innermost function that is running.
+fn script_line(lua: &Lua, (): ()) -> Result<Option<usize>> {
+    let line = |frame: &Debug| frame.current_line().filter(|_| frame.source().source.as_deref() == Some(SCRIPT_NAME));
+    Ok((1..).map_while(|level| lua.inspect_stack(level, line)).flatten().next())
+}
+
+fn log(_: &Lua, (is_notable, text): (bool, LuaString)) -> Result<()> {
+    let text = text.to_string_lossy();
+    if is_notable {
+        tracing::info!(?text, "a script logs");
+    } else {
+        tracing::debug!(?text, "a script logs");
+    }
+    Ok(())
+}
+
+/// Makes a table read-only, and all tables that it leads to.
+fn freeze(table: &Table) -> Result<()> {
+    if table.is_readonly() {
+        return Ok(());
+    }
+    table.set_readonly(true);
+    table.metatable().as_ref().map_or(Ok(()), freeze)?;
+    table.for_each(|_: Value, value: Value| value.as_table().map_or(Ok(()), freeze))
+}

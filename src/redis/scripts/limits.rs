@@ -1,0 +1,69 @@
+//! The limits of the script that runs on this thread. Once the script has been stopped, every further check fails, so
+//! `pcall` can't keep it alive.
+
+use std::cell::Cell;
+use std::time::Instant;
+
+use mlua::{Error, Lua, Result, Value};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StopReason {
+    Time,
+    Memory,
+    /// The node has refused a command of the script.
+    Refusal,
+}
+
+thread_local! {
+    static DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
+    static STOP: Cell<Option<StopReason>> = const { Cell::new(None) };
+}
+
+/// Sets the limits. The memory that the interpreter has already does not count.
+pub(super) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result<()> {
+    DEADLINE.set(Some(deadline));
+    lua.set_memory_limit(lua.used_memory() + memory_bytes).map(drop)
+}
+
+/// Lifts the limits, and returns why the script was stopped, if it was.
+pub(super) fn end(lua: &Lua) -> Option<StopReason> {
+    DEADLINE.set(None);
+    // This fails only for a state with a foreign allocator.
+    let _ = lua.set_memory_limit(0);
+    STOP.take()
+}
+
+pub(super) fn stop(reason: StopReason) -> Error {
+    STOP.set(STOP.get().or(Some(reason)));
+    Error::runtime("the script was stopped")
+}
+
+/// Fails if the script must stop. Reads the clock.
+pub(super) fn check_time() -> Result<()> {
+    let is_late = DEADLINE.get().is_some_and(|deadline| Instant::now() > deadline);
+    if is_late || STOP.get().is_some() { Err(stop(StopReason::Time)) } else { Ok(()) }
+}
+
+/// Takes an error that Lua has caught, and stops the script if it is about memory. An error of a Rust function becomes
+/// its text.
+pub(super) fn check_caught(lua: &Lua, error: Value) -> Result<Value> {
+    check_time()?;
+    match error {
+        Value::Error(error) => match cause(&error) {
+            Error::MemoryError(_) => Err(stop(StopReason::Memory)),
+            Error::RuntimeError(text) => check_caught(lua, Value::String(lua.create_string(text)?)),
+            other => lua.create_string(other.to_string()).map(Value::String),
+        },
+        Value::String(text) if is_about_memory(&text.as_bytes()) => Err(stop(StopReason::Memory)),
+        other => Ok(other),
+    }
+}
+
+/// `coroutine.wrap` puts a position before the text. The second text hides an error whose handler had no memory.
+fn is_about_memory(error: &[u8]) -> bool {
+    error.ends_with(b"not enough memory") || error == b"error in error handling"
+}
+
+pub(super) fn cause(error: &Error) -> &Error {
+    if let Error::CallbackError { cause: inner, .. } = error { cause(inner) } else { error }
+}

@@ -1,0 +1,45 @@
+//! Lua scripts. `docs/scripts.md` describes them for users.
+//!
+//! A script is [compiled](cache) once, and runs in the [`interpreter`] of the thread that runs its batch: a writer, or the
+//! [`thread`] for scripts that can't write. Its commands work on the batch's keyspace ([`run`]), and [`conversions`] turn
+//! their replies into Lua values, and the script's result into a reply.
+//!
+//! All other writes wait for a script. So a script first gets a short trial. If it needs more, its batch is dropped, and runs
+//! again in a long [turn](turns), which one script has at a time.
+//!
+//! Invariants:
+//! - A script that passes its [`limits`], or whose command is refused, writes nothing. It can't catch that.
+//! - A script can change nothing that the next script sees, except keys.
+//! - The threads of the runtime run no Lua, and compile none.
+
+mod cache;
+mod conversions;
+mod interpreter;
+pub mod libraries;
+mod limits;
+mod run;
+mod thread;
+mod turns;
+
+use std::time::Duration;
+
+use self::cache::ScriptCache;
+pub(super) use self::run::{load, run};
+use self::thread::ScriptThread;
+use self::turns::LongTurns;
+pub(super) use self::turns::ScriptTurn;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ScriptLimits {
+    /// Of a script, or of all scripts of a transaction.
+    pub time: Duration,
+    pub memory_bytes: usize,
+}
+
+/// What the scripts of a server share.
+#[derive(Default)]
+pub(super) struct Scripts {
+    pub(super) cache: ScriptCache,
+    pub(super) long_turns: LongTurns,
+    pub(super) thread: ScriptThread,
+}

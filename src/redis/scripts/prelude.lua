@@ -1,0 +1,174 @@
+-- The table `redis`, and the functions of Lua that could outlive a limit. Returns the function that runs a script.
+
+local check_caught, script_line, sha1hex, log, version = ...
+local raw_pcall, raw_xpcall, resume = pcall, xpcall, coroutine.resume
+local error, select, type, tostring, tonumber, rawget = error, select, type, tostring, tonumber, rawget
+
+local MAX_ARGUMENTS = 32768
+local MAX_LOG_LINES = 16
+local MAX_LOG_BYTES = 1024
+
+-- The state of the script that runs.
+local execute, resp, log_lines, error_line
+
+local function fail(message)
+    error({ err = "ERR " .. message })
+end
+
+local function checked(ok, ...)
+    if ok then
+        return ok, ...
+    end
+    return false, check_caught((...))
+end
+
+-- As in Redis, `pcall` returns the text of a command's error.
+local function with_text(ok, ...)
+    if ok then
+        return ok, ...
+    end
+    local problem = check_caught((...))
+    local text = type(problem) == "table" and rawget(problem, "err")
+    return false, type(text) == "string" and text or problem
+end
+
+local function handled(handler, ok, ...)
+    if ok then
+        return ok, ...
+    end
+    local _, result = checked(raw_pcall(handler, check_caught((...))))
+    return false, result
+end
+
+function pcall(...)
+    return with_text(raw_pcall(...))
+end
+
+function xpcall(body, handler)
+    return handled(handler, raw_pcall(body))
+end
+
+function coroutine.resume(...)
+    return checked(resume(...))
+end
+
+local function command(protocol, ...)
+    if select("#", ...) > MAX_ARGUMENTS then
+        fail("too many arguments for a command")
+    end
+    return execute(protocol, ...)
+end
+
+local function raising(reply, has_failed)
+    if has_failed then
+        error(reply)
+    end
+    return reply
+end
+
+local function is_one_string(...)
+    return select("#", ...) == 1 and type((...)) == "string"
+end
+
+redis = {
+    LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+    REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+    REDIS_VERSION = version, REDIS_VERSION_NUM = 0x070000,
+}
+
+function redis.call(...)
+    return raising(command(resp, ...))
+end
+
+function redis.pcall(...)
+    return (command(resp, ...))
+end
+
+function redis.acl_check_cmd(...)
+    return raising(command(nil, ...))
+end
+
+function redis.status_reply(...)
+    return is_one_string(...) and { ok = ... } or { err = "ERR wrong number or type of arguments" }
+end
+
+function redis.error_reply(...)
+    if not is_one_string(...) then
+        return { err = "ERR wrong number or type of arguments" }
+    end
+    local text = string.gsub(..., "^%-", "")
+    local code, message = string.match(text, "^([^ ]*) (.*)")
+    return { err = (code or "ERR") .. " " .. (string.match(message or text, "^[\r\n]*(.*[^\r\n])") or "") }
+end
+
+function redis.sha1hex(...)
+    if select("#", ...) ~= 1 then
+        fail("wrong number of arguments")
+    end
+    local kind = type((...))
+    return sha1hex((kind == "string" or kind == "number") and tostring((...)) or "")
+end
+
+function redis.setresp(...)
+    if select("#", ...) ~= 1 then
+        fail("redis.setresp() requires one argument.")
+    end
+    local wanted = tonumber((...))
+    if wanted ~= 2 and wanted ~= 3 then
+        fail("RESP version must be 2 or 3.")
+    end
+    resp = wanted
+end
+
+function redis.log(level, ...)
+    if select("#", ...) == 0 then
+        fail("redis.log() requires two arguments or more.")
+    end
+    level = tonumber(level) or fail("First argument must be a number (log level).")
+    if level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
+        fail("Invalid debug level.")
+    end
+    log_lines = log_lines + 1
+    if log_lines <= MAX_LOG_LINES then
+        local words = {}
+        for _, word in pairs({ ... }) do
+            words[#words + 1] = (type(word) == "string" or type(word) == "number") and word or nil
+        end
+        log(level >= redis.LOG_NOTICE, string.sub(table.concat(words, " "), 1, MAX_LOG_BYTES))
+    end
+end
+
+-- A node replicates all effects of a script, and has no debugger.
+function redis.replicate_commands() return true end
+function redis.set_repl() end
+function redis.breakpoint() return false end
+function redis.debug() end
+
+setmetatable(_G, {
+    __index = function(_, name)
+        error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+    end,
+})
+
+local function note_line(problem)
+    error_line = script_line()
+    return problem
+end
+
+local function error_text(problem)
+    if type(problem) ~= "table" then
+        return "ERR " .. string.gsub(tostring(problem), "attempt to modify a readonly", "Attempt to modify a readonly")
+    end
+    local text = rawget(problem, "err")
+    return type(text) == "string" and text or "ERR unknown error"
+end
+
+return function(script, sha, commands, keys, arguments)
+    execute, resp, log_lines, error_line = commands, 2, 0, nil
+    local ok, result = raw_xpcall(script, note_line, keys, arguments)
+    if not ok then
+        local place = error_line and " script: " .. sha .. ", on @user_script:" .. error_line .. "."
+        result = { err = error_text(check_caught(result)) .. (place or "") }
+    end
+    return result, resp
+end

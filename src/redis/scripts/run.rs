@@ -1,0 +1,199 @@
+//! One run of a script, and the commands that it calls.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use mlua::{Lua, MultiValue, Table, Value};
+
+use super::cache::{Script, sha_of};
+use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
+use super::interpreter::{Interpreter, LoadedScript};
+use super::limits::{self, StopReason};
+use crate::redis::call::Call;
+use crate::redis::commands::{self, Flag};
+use crate::redis::error::{CommandError, Reach, Result, Shortage, error, over_limit, refusal, within};
+use crate::redis::framing::RawCommand;
+use crate::redis::reply::{Reply, Resp};
+
+/// A longer script needs a long turn to be compiled.
+const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
+
+/// Returns the script with this text, and adds it to the cache.
+pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
+    if let Some(script) = cache.find(&sha) {
+        return Ok(script);
+    }
+    if source.len() > MAX_TRIAL_SOURCE_BYTES {
+        call.turn.require_long()?;
+    }
+    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.time(call.server.options.limits.scripts)) {
+        return Err(past_limit(call, StopReason::Time));
+    }
+    let script = Arc::new(Script::compile(sha, source)?);
+    cache.insert(script.clone());
+    Ok(script)
+}
+
+/// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
+pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
+    if script.writes == Some(true) {
+        if is_read_only {
+            return Err(error("Can not execute a script with write flag using *_ro command."));
+        }
+        call.turn.write_refusal.clone().map_or(Ok(()), Err)?;
+    }
+    let mut interpreter = Interpreter::take().map_err(failure)?;
+    let loaded = interpreter.load(script).map_err(failure)?;
+    let (database, resp) = (call.session.database, call.session.resp);
+    // The scripts of a transaction share their time.
+    let began = call.transaction.unwrap_or_else(Instant::now);
+    let deadline = began + call.turn.time(call.server.options.limits.scripts);
+    let may_write = !is_read_only && script.writes != Some(false);
+    let mut run = ScriptRun { call, began, deadline, may_write, refusal: None };
+    let result = run.evaluate(&interpreter, loaded, keys);
+    let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
+    interpreter.put_back();
+    (call.session.database, call.session.resp) = (database, resp);
+    match (refusal, stop, result) {
+        (Some(refusal), ..) if refusal.reach == Reach::Shortage(Shortage::Time) => {
+            Err(past_limit(call, StopReason::Time))
+        }
+        (Some(refusal), ..) => Err(refusal),
+        (_, Some(reason), _) => Err(past_limit(call, reason)),
+        (.., Err(error)) if matches!(limits::cause(&error), mlua::Error::MemoryError(_)) => {
+            Err(past_limit(call, StopReason::Memory))
+        }
+        (.., result) => result.map_err(failure),
+    }
+}
+
+/// In a trial, each limit only asks for a long turn. So a script passes a limit once, even if its batch runs several times.
+fn past_limit(call: &Call, reason: StopReason) -> CommandError {
+    if let Err(shortage) = call.turn.require_long() {
+        return shortage;
+    }
+    let limits = call.server.options.limits.scripts;
+    let (label, error) = if reason == StopReason::Memory {
+        ("memory", over_limit(limits.memory_bytes, "bytes of memory for a script", "CAUSEWAY_MAX_SCRIPT_BYTES"))
+    } else {
+        ("time", over_limit(limits.time.as_millis() as usize, "ms for a script", "CAUSEWAY_MAX_SCRIPT_MS"))
+    };
+    call.server.options.metrics.stopped_scripts.with_label_values(&[label]).inc();
+    refusal(error.code, format!("{}; the script wrote nothing", error.message))
+}
+
+fn failure(error: mlua::Error) -> CommandError {
+    refusal("ERR", format!("the interpreter failed, and the script wrote nothing: {:.200}", error.to_string()))
+}
+
+struct ScriptRun<'c, 'a, 'k> {
+    call: &'c mut Call<'a, 'k>,
+    began: Instant,
+    deadline: Instant,
+    may_write: bool,
+    /// The error that ends the script and its batch.
+    refusal: Option<CommandError>,
+}
+
+impl ScriptRun<'_, '_, '_> {
+    fn evaluate(&mut self, interpreter: &Interpreter, script: LoadedScript, keys: usize) -> mlua::Result<Reply> {
+        let (Interpreter { lua, driver, .. }, client) = (interpreter, self.call.session.resp);
+        let memory_bytes = self.call.server.options.limits.scripts.memory_bytes;
+        limits::begin(lua, self.deadline, memory_bytes)?;
+        let (keys, arguments) = (self.take_arguments(lua, keys)?, self.take_arguments(lua, self.call.args.len())?);
+        let (result, resp): (Value, u8) = lua.scope(|scope| {
+            let commands = scope.create_function_mut(|lua, (resp, words)| {
+                self.call_from_lua(lua, Option::map(resp, resp_of), &words)
+            })?;
+            driver.call((script.function, script.sha, commands, keys, arguments))
+        })?;
+        ResultEncoder::encode(&result, client, resp_of(resp), memory_bytes)
+    }
+
+    fn take_arguments(&mut self, lua: &Lua, count: usize) -> mlua::Result<Table> {
+        let table = lua.create_table_with_capacity(count, 0)?;
+        for (index, word) in (1..=count).zip(&mut self.call.args) {
+            table.raw_seti(index, lua.create_string(word)?)?;
+        }
+        Ok(table)
+    }
+
+    /// Returns the command's reply, and whether it is an error. Without `resp`, it only returns whether the token allows it.
+    fn call_from_lua(&mut self, lua: &Lua, resp: Option<Resp>, words: &MultiValue) -> mlua::Result<(Value, bool)> {
+        let result = self.encode(words).and_then(|raw| match resp {
+            Some(resp) => self.command(&raw, resp).map(|reply| reply_to_lua(lua, &reply, resp)),
+            None => self.is_allowed(&raw).map(|is_allowed| Ok(Value::Boolean(is_allowed))),
+        });
+        match result {
+            Ok(reply) => Ok((reply?, false)),
+            Err(error) if error.reach == Reach::Command => Ok((error_to_lua(lua, &error)?, true)),
+            Err(refusal) => {
+                self.refusal.get_or_insert(refusal);
+                Err(limits::stop(StopReason::Refusal))
+            }
+        }
+    }
+
+    fn encode(&self, words: &MultiValue) -> Result<RawCommand> {
+        if words.is_empty() {
+            return Err(error("Please specify at least one argument for this redis lib call"));
+        }
+        let (mut raw, max_bytes) = (RawCommand::with_usual_room(), self.call.server.options.limits.request_bytes);
+        for word in words {
+            let push = |word: &[u8]| {
+                within(raw.size() + word.len(), max_bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES")
+                    .map(|()| raw.push_word(word))
+            };
+            with_word(word, push).ok_or(error("Lua redis lib command arguments must be strings or integers"))??;
+        }
+        Ok(raw)
+    }
+
+    fn is_allowed(&self, raw: &RawCommand) -> Result<bool> {
+        let mut args = raw.words();
+        let spec =
+            args.next().and_then(commands::find).ok_or(error("Invalid command passed to redis.acl_check_cmd()"))?;
+        Ok(spec.is_allowed(self.call, args))
+    }
+
+    fn command(&mut self, raw: &RawCommand, resp: Resp) -> Result<Reply> {
+        let mut args = raw.words();
+        let count = args.len();
+        let spec = args.next().and_then(commands::find).ok_or(error("Unknown Redis command called from script"))?;
+        if !spec.takes(count) {
+            return Err(error("Wrong number of args calling Redis command from script"));
+        }
+        if !spec.is_for_scripts() {
+            return Err(error("This Redis command is not allowed from script"));
+        }
+        let Call { session, keys, reader, server, turn, .. } = &mut *self.call;
+        if spec.access.writes() {
+            if !self.may_write {
+                return Err(error("Write commands are not allowed from read-only scripts."));
+            }
+            turn.write_refusal.clone().map_or(Ok(()), Err)?;
+        }
+        if spec.has(Flag::CountsKeys) {
+            // Before a long turn, the node makes sure that the keys are counted.
+            turn.require_long()?;
+        }
+        session.resp = resp;
+        let (transaction, script_deadline) = (Some(self.began), Some(self.deadline));
+        spec.call(&mut Call {
+            name: spec.name,
+            args,
+            session,
+            keys,
+            reader,
+            server,
+            transaction,
+            turn,
+            script_deadline,
+        })
+    }
+}
+
+fn resp_of(version: u8) -> Resp {
+    if version == Resp::Three as u8 { Resp::Three } else { Resp::Two }
+}

@@ -1,0 +1,32 @@
+//! The thread for batches whose scripts can't write. Writes don't wait for it, and it works while the node takes none.
+
+use std::sync::{OnceLock, mpsc};
+use std::thread;
+
+use tokio::sync::oneshot;
+
+use crate::node::TRANSACTION_STACK_BYTES;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Starts with its first job, and ends when it is dropped. Each connection has at most one job in the queue.
+#[derive(Default)]
+pub(in crate::redis) struct ScriptThread(OnceLock<mpsc::Sender<Job>>);
+
+impl ScriptThread {
+    /// Returns `None` if the thread could not start, or has panicked.
+    pub(in crate::redis) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let (done, outcome) = oneshot::channel();
+        self.0.get_or_init(start).send(Box::new(move || drop(done.send(job())))).ok()?;
+        outcome.await.ok()
+    }
+}
+
+fn start() -> mpsc::Sender<Job> {
+    let (sender, jobs) = mpsc::channel::<Job>();
+    let builder = thread::Builder::new().name("scripts".to_owned()).stack_size(TRANSACTION_STACK_BYTES);
+    if let Err(error) = builder.spawn(|| jobs.into_iter().for_each(|job| job())) {
+        tracing::error!(%error, "can't start the thread for scripts");
+    }
+    sender
+}
