@@ -230,6 +230,7 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
             dot_cache_bytes,
             forward_after_ms: config.replication.forward_after_ms,
+            max_message_age_ms: config.replication.max_message_age_ms,
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)
         },

@@ -161,6 +161,8 @@ pub struct Replication {
     pub delivery_buffer_bytes: usize,
     /// How many bytes per second a state transfer may send to one peer; 0: no limit.
     pub state_bytes_per_second: u64,
+    /// A peer's message is dropped if it is older than this when it arrives.
+    pub max_message_age_ms: u64,
 }
 
 /// The longest key that the format of ops can hold.
@@ -279,6 +281,7 @@ fn take_replication(values: &mut MergedValues) -> Replication {
     Replication {
         forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
         digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
+        max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
         delivery_buffer_bytes: values.limit("max_delivery_buffer_bytes", 1 << 20..=1 << 36) as usize,
         state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),

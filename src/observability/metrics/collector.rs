@@ -142,6 +142,11 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
     counter("causeway_received_ops_total", "Ops received from peers, including redundant ones.", view.received_ops);
     counter("causeway_redundant_ops_total", "Received ops that this node already had.", view.redundant_ops);
     counter("causeway_received_pushes_total", "Received pushes that contained ops.", view.received_pushes);
+    counter(
+        "causeway_late_messages_total",
+        "Messages of peers that came too late to be delivered.",
+        view.late_messages,
+    );
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);
