@@ -61,7 +61,11 @@ pub const SETTINGS: &[Setting] = &[
     setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are refused"),
     setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
     setting("redis_listen", None, "Address and port for clients of the Redis protocol [default: none]"),
-    setting("notify_keyspace_events", None, "Keyspace notifications, as Redis's flags, such as KEA [default: none]"),
+    setting(
+        "redis_notify_keyspace_events",
+        None,
+        "Keyspace notifications, as Redis's flags, such as KEA [default: none]",
+    ),
     setting("peer_listen", None, "Address or name, and port, for other nodes [default: the clients' port]"),
     setting("peer_subnet", None, "Accept peers only at local addresses in this range, such as 172.31.0.0/16"),
     setting(

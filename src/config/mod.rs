@@ -208,7 +208,10 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
-        event_flags: values.optional_text("notify_keyspace_events", parse::event_flags).flatten().unwrap_or_default(),
+        event_flags: values
+            .optional_text("redis_notify_keyspace_events", parse::event_flags)
+            .flatten()
+            .unwrap_or_default(),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
         max_script_ms: values.limit("max_script_ms", 10..=5_000),
         max_script_bytes: values.limit("max_script_bytes", 1 << 20..=1 << 30) as usize,

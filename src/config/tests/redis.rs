@@ -9,7 +9,7 @@ fn redis_port_is_off_without_a_valid_address() {
     assert_eq!(config.redis_listen.unwrap().port(), 6380);
     for (name, value) in [
         ("CAUSEWAY_REDIS_LISTEN", "6380"),
-        ("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "KEq"),
+        ("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "KEq"),
         ("CAUSEWAY_REDIS_MAX_CONNECTIONS", "0"),
     ] {
         assert!(matches!(&problems(&node0(&[(name, value)]))[..], [problem] if problem.contains(name)), "{name}");

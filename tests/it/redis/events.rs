@@ -8,7 +8,7 @@ use super::pubsub::next_message;
 use super::{RedisNode, cluster, until_newer};
 use crate::support::tokens::issue;
 
-const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
+const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
 
 /// Commands in their order, each with its events, and with those of Redis if they differ.
 pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
@@ -112,7 +112,7 @@ async fn events_name_the_effect_of_commands() {
 
 #[tokio::test]
 async fn flags_choose_channels_and_classes() {
-    let mut node = RedisNode::start(&[("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "K$")]).await;
+    let mut node = RedisNode::start(&[("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "K$")]).await;
     let (mut subscriber, mut client) = (node.client(), node.client());
     subscriber.call("PSUBSCRIBE __key*");
     client.call("SELECT 3");
@@ -145,7 +145,7 @@ async fn readers_turn_events_on_and_only_admins_turn_them_off() {
 
 #[tokio::test]
 async fn each_key_that_ends_is_announced_once_even_after_a_restart() {
-    let mut node = RedisNode::start(&[("CAUSEWAY_NOTIFY_KEYSPACE_EVENTS", "Ex")]).await;
+    let mut node = RedisNode::start(&[("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "Ex")]).await;
     // An attempt counts only if its changes come before the end.
     for ttl_ms in [1_000, 4_000, 16_000, 64_000] {
         let mut client = node.client();
