@@ -9,8 +9,6 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use super::libraries::compiler;
 use crate::redis::error::{Result, error, shown};
 
-/// The compiler can't be interrupted, and its memory does not count towards a script's limit.
-const MAX_SOURCE_BYTES: usize = 128 << 10;
 const CACHE_BYTES: usize = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
@@ -37,9 +35,6 @@ pub(in crate::redis) struct Script {
 
 impl Script {
     pub(super) fn compile(sha: Sha, source: &[u8]) -> Result<Self> {
-        if source.len() > MAX_SOURCE_BYTES {
-            return Err(format!("over the limit of {MAX_SOURCE_BYTES} bytes in a script").into());
-        }
         let (writes, body) = if source.starts_with(b"#!") {
             let (shebang, body) =
                 source.split_at(memchr::memchr(b'\n', source).ok_or(error("Invalid script shebang"))?);
@@ -47,7 +42,9 @@ impl Script {
         } else {
             (None, source)
         };
-        let bytecode = compiler().compile([PREAMBLE, body].concat()).map_err(|error| {
+        // Folding of constants can make a thousand times as much bytecode as text, and its calls of built-in functions
+        // don't check the time.
+        let bytecode = compiler().set_optimization_level(0).compile([PREAMBLE, body].concat()).map_err(|error| {
             let text = if let mlua::Error::SyntaxError { message, .. } = error { message } else { error.to_string() };
             format!("Error compiling script (new function): user_script:{text:.512}")
         })?;

@@ -15,11 +15,16 @@ use crate::redis::error::{CommandError, Reach, Result, Shortage, error, over_lim
 use crate::redis::framing::RawCommand;
 use crate::redis::reply::{Reply, Resp};
 
+/// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
+const MAX_SOURCE_BYTES: usize = 128 << 10;
 /// A longer script needs a long turn to be compiled.
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
 
 /// Returns the script with this text, and adds it to the cache.
 pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(format!("over the limit of {MAX_SOURCE_BYTES} bytes in a script").into());
+    }
     let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
     if let Some(script) = cache.find(&sha) {
         return Ok(script);
