@@ -1,11 +1,15 @@
 //! Keyspace notifications, as clients get them.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::access::{client_with, node_with};
 use super::client::Client;
+use super::generator::Generator;
 use super::pubsub::next_message;
 use super::{RedisNode, cluster, until_newer};
+use crate::support::random::Random;
 use crate::support::tokens::issue;
 
 const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
@@ -107,6 +111,39 @@ async fn events_name_the_effect_of_commands() {
     let mut listener = Listener::connect(node.port);
     for (commands, events, _) in CASES {
         assert_eq!(listener.events_of(commands), *events, "{commands}");
+    }
+}
+
+#[tokio::test]
+async fn each_change_by_random_commands_has_an_event() {
+    const KEYS: [&str; 7] = ["a", "b", "ab", "s", "t", "u", "float"];
+    let node = RedisNode::start(&ALL_EVENTS).await;
+    let (mut listener, mut writer) = (Listener::connect(node.port), node.client());
+    let read = |client: &mut Client| {
+        KEYS.map(|key| {
+            client.pipeline(&format!("EXISTS {key}; PEXPIRETIME {key}; GET {key}; HGETALL {key}; SMEMBERS {key}"))
+        })
+    };
+    let (mut generator, mut known) = (Generator::new(Random::seed("events")), BTreeSet::new());
+    let mut before = read(&mut listener.client);
+    for _ in 0..300 {
+        let commands = generator.commands().join("; ") + "; RESET";
+        writer.pipeline(&commands);
+        let (events, after) = (listener.events_of("PING"), read(&mut listener.client));
+        let events = Vec::from_iter(events.split(", ").filter_map(|event| event.split_once(' ')));
+        for (event, key) in &events {
+            let is_in_order = match *event {
+                "new" => known.insert(key.to_string()),
+                "del" => known.remove(*key),
+                _ => known.contains(*key),
+            };
+            assert!(is_in_order, "{commands}: {events:?}");
+        }
+        for ((key, old), new) in KEYS.iter().zip(&before).zip(&after) {
+            assert_eq!(known.contains(*key), new[0] == 1, "{key} after {commands}: {events:?}");
+            assert!(old == new || events.iter().any(|(_, of)| of == key), "{key} after {commands}: {events:?}");
+        }
+        before = after;
     }
 }
 
