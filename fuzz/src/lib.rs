@@ -4,5 +4,7 @@
 #[cfg(feature = "server")]
 pub mod body;
 #[cfg(feature = "server")]
+pub mod libraries;
+#[cfg(feature = "server")]
 pub mod redis;
 pub mod targets;

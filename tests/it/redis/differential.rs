@@ -1,8 +1,8 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
 mod events;
+mod libraries;
 mod pubsub;
-
 mod scripts;
 
 use std::collections::BTreeSet;

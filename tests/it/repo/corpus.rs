@@ -8,6 +8,9 @@ use std::path::Path;
 #[path = "../../../fuzz/src/body.rs"]
 mod body;
 #[allow(unreachable_pub)]
+#[path = "../../../fuzz/src/libraries.rs"]
+pub(crate) mod libraries;
+#[allow(unreachable_pub)]
 #[path = "../../../fuzz/src/redis.rs"]
 pub(crate) mod redis;
 #[allow(unreachable_pub)]
@@ -17,7 +20,7 @@ mod targets;
 /// The size limit of the whole corpus, because every clone contains it.
 const MAX_CORPUS_BYTES: usize = 32 * 1024;
 
-fn inputs(target: &str) -> Vec<Vec<u8>> {
+pub(crate) fn inputs(target: &str) -> Vec<Vec<u8>> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
     let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
@@ -27,9 +30,9 @@ fn inputs(target: &str) -> Vec<Vec<u8>> {
 #[test]
 fn fuzz_corpus_passes_its_targets() {
     let mut bytes = 0;
-    for (name, target) in
-        targets::TARGETS.iter().chain(&[("body", body::body as targets::Target), ("redis", redis::redis)])
-    {
+    let of_the_server: [(_, targets::Target); 3] =
+        [("body", body::body), ("libraries", libraries::libraries), ("redis", redis::redis)];
+    for (name, target) in targets::TARGETS.iter().chain(&of_the_server) {
         let inputs = inputs(name);
         assert!(!inputs.is_empty(), "there is no corpus for {name}");
         for input in inputs {
