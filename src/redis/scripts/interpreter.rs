@@ -9,7 +9,7 @@ use mlua::state::{GcIncParams, GcMode};
 use mlua::{Function, Lua, LuaString, Result, Table, Value, VmState};
 
 use super::cache::{Script, Sha, sha_of};
-use super::{libraries, limits};
+use super::{libraries, limits, steps};
 use crate::redis::commands::REDIS_VERSION;
 
 /// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
@@ -65,6 +65,7 @@ impl Interpreter {
         lua.globals().set_safeenv(true);
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().goal(HEAP_GOAL).step_multiplier(COLLECTOR_SPEED)));
         lua.set_interrupt(|_| limits::check_time().map(|()| VmState::Continue));
+        steps::watch(&lua)?;
         Ok(Box::new(Self { lua, driver, loaded: HashMap::default() }))
     }
 

@@ -18,6 +18,7 @@ mod interpreter;
 pub mod libraries;
 mod limits;
 mod run;
+mod steps;
 mod thread;
 mod turns;
 

@@ -238,7 +238,8 @@ fn imports_point_left_only() {
 fn no_todos_or_unexplained_panics() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
-        problems.extend(lines_with(source, NOWHERE));
+        let is_allowed = |word: &&str| *word == "unsafe " && source.path.ends_with("scripts/steps.rs");
+        problems.extend(lines_with(source, &Vec::from_iter(NOWHERE.iter().copied().filter(|word| !is_allowed(word)))));
         let unfinished = ["TODO", "FIXME", "XXX"];
         let lines =
             source.text.lines().enumerate().filter(|(_, line)| unfinished.iter().any(|word| line.contains(word)));

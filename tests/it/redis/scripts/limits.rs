@@ -61,7 +61,9 @@ async fn no_script_catches_the_time_limit() {
     let node = RedisNode::start(&[(TIME, "20")]).await;
     let mut client = node.client();
     let backtracks = "return ('a'):rep(60):find(('a*'):rep(20) .. 'b')";
-    for body in [ENDLESS, backtracks, "while true do redis.pcall('GET', 'b') end"] {
+    // Each minus reads the whole string, and there is no call or loop between them.
+    let straight = format!("local s = ('0'):rep(4e6) return {{{}}}", "-s,".repeat(40_000));
+    for body in [ENDLESS, backtracks, &straight, "while true do redis.pcall('GET', 'b') end"] {
         expect_stop(&mut client, body, TIME);
     }
     let before = stopped(&node, "time").await;
