@@ -50,12 +50,8 @@ pub fn reset(lua: &Lua) -> Result<()> {
     lua.named_registry_value::<Table>(STATE)?.clear()
 }
 
-/// Returns the compiler for scripts. Luau calls some built-in functions without looking them up, so it must be told
-/// which of them are replaced or missing.
+/// Returns a compiler for code that uses the libraries. Optimized code calls some built-in functions without looking them
+/// up, so it would miss their replacements. It can still call those that are missing, such as `vector.create`.
 pub fn compiler() -> Compiler {
-    let math = ["clamp", "isfinite", "isinf", "isnan", "lerp", "round", "sign"].map(|name| format!("math.{name}"));
-    let others = ["rawlen", "table.unpack", "tostring", "typeof", "unpack"].map(String::from);
-    Compiler::new()
-        .set_mutable_globals(["bit32", "buffer", "integer", "vector"])
-        .set_disabled_builtins(math.into_iter().chain(others))
+    Compiler::new().set_disabled_builtins(["tostring", "unpack"])
 }
