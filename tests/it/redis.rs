@@ -15,6 +15,7 @@ mod generator;
 mod http;
 mod info;
 mod key_names;
+mod limiters;
 mod node;
 mod pubsub;
 mod repeats;

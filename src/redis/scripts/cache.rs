@@ -6,6 +6,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
+use super::counters::IncrementedKeys;
 use super::libraries::compiler;
 use crate::redis::error::{Result, error, shown};
 
@@ -31,6 +32,7 @@ pub(in crate::redis) struct Script {
     pub(super) bytecode: Box<[u8]>,
     /// Whether it writes, by its shebang. `None` if it has none.
     pub(super) writes: Option<bool>,
+    pub(super) incremented: IncrementedKeys,
 }
 
 impl Script {
@@ -48,7 +50,7 @@ impl Script {
             let text = if let mlua::Error::SyntaxError { message, .. } = error { message } else { error.to_string() };
             format!("Error compiling script (new function): user_script:{text:.512}")
         })?;
-        Ok(Self { sha, bytecode: bytecode.into(), writes })
+        Ok(Self { sha, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
     }
 }
 

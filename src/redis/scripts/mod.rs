@@ -14,6 +14,7 @@
 
 mod cache;
 mod conversions;
+mod counters;
 mod interpreter;
 pub mod libraries;
 mod limits;

@@ -7,6 +7,7 @@ use mlua::{Lua, MultiValue, Table, Value};
 
 use super::cache::{Script, sha_of};
 use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
+use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
 use crate::redis::call::Call;
@@ -55,7 +56,8 @@ pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_re
     let began = call.transaction.unwrap_or_else(Instant::now);
     let deadline = began + call.turn.time(call.server.options.limits.scripts);
     let may_write = !is_read_only && script.writes != Some(false);
-    let mut run = ScriptRun { call, began, deadline, may_write, refusal: None };
+    let counters = script.incremented.among(call.args.clone().take(keys));
+    let mut run = ScriptRun { counters, call, began, deadline, may_write, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
     interpreter.put_back();
@@ -97,6 +99,7 @@ struct ScriptRun<'c, 'a, 'k> {
     began: Instant,
     deadline: Instant,
     may_write: bool,
+    counters: ScriptCounters<'a>,
     /// The error that ends the script and its batch.
     refusal: Option<CommandError>,
 }
@@ -172,6 +175,7 @@ impl ScriptRun<'_, '_, '_> {
         if !spec.is_for_scripts() {
             return Err(error("This Redis command is not allowed from script"));
         }
+        let first_hit = if spec.name == "set" { self.counters.first_hit(self.call, args.clone())? } else { None };
         let Call { session, keys, reader, server, turn, .. } = &mut *self.call;
         if spec.access.writes() {
             if !self.may_write {
@@ -185,7 +189,7 @@ impl ScriptRun<'_, '_, '_> {
         }
         session.resp = resp;
         let (transaction, script_deadline) = (Some(self.began), Some(self.deadline));
-        spec.call(&mut Call {
+        let reply = spec.call(&mut Call {
             name: spec.name,
             args,
             session,
@@ -195,7 +199,11 @@ impl ScriptRun<'_, '_, '_> {
             transaction,
             turn,
             script_deadline,
-        })
+        })?;
+        if let Some(key) = first_hit {
+            count_first_hit(self.call, &key)?;
+        }
+        Ok(reply)
     }
 }
 
