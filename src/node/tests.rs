@@ -8,6 +8,7 @@ use std::time::Duration;
 
 mod gated;
 mod keyspace_events;
+mod messages;
 mod state_transfer;
 
 use self::gated::Gated;

@@ -93,7 +93,7 @@ impl<S: Read + Write> Client<S> {
     }
 
     #[track_caller]
-    pub(super) fn reply(&mut self) -> Value {
+    pub(crate) fn reply(&mut self) -> Value {
         self.next_reply().expect("the server closed the connection")
     }
 

@@ -1,6 +1,8 @@
 //! Three processes, one of which is cut off for a while.
 
 mod balancer;
+mod messages;
+mod messages_under_faults;
 mod readiness;
 
 use rustix::process::Signal;

@@ -1,5 +1,6 @@
 //! Values of every kind pass between this version and a release since 0.2.0: in its directories and in its ops.
 
+mod messages;
 mod old_forms;
 
 use serde_json::json;
