@@ -17,7 +17,7 @@ use crate::redis::framing::RawCommand;
 use crate::redis::reply::{Reply, Resp};
 
 /// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
-const MAX_SOURCE_BYTES: usize = 128 << 10;
+const MAX_SOURCE_BYTES: usize = 64 << 10;
 /// A longer script needs a long turn to be compiled.
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
 

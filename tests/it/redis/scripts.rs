@@ -34,6 +34,17 @@ fn read_only(command: &str) -> String {
 }
 
 #[tokio::test]
+async fn the_script_of_the_docs_counts_hits() {
+    let (_, example) = include_str!("../../../docs/scripts.md").split_once("```lua").unwrap();
+    let (node, (script, _)) = (RedisNode::start(&[]).await, example.split_once("```").unwrap());
+    let mut client = node.client();
+    for hits in 1..=2 {
+        assert_eq!(client.ask(&[b"EVAL", script.as_bytes(), b"1", b"hits", b"9000"]), hits);
+    }
+    client.expect("PERSIST hits", json!([1]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_script_is_one_op_and_its_increments_add_up() {
     let (cluster, ports) = cluster(&[]).await;
     cluster.cut_off(2);

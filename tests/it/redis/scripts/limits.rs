@@ -62,7 +62,7 @@ async fn no_script_catches_the_time_limit() {
     let mut client = node.client();
     let backtracks = "return ('a'):rep(60):find(('a*'):rep(20) .. 'b')";
     // Each minus reads the whole string, and there is no call or loop between them.
-    let straight = format!("local s = ('0'):rep(4e6) return {{{}}}", "-s,".repeat(40_000));
+    let straight = format!("local s = ('0'):rep(4e6) return {{{}}}", "-s,".repeat(20_000));
     for body in [ENDLESS, backtracks, &straight, "while true do redis.pcall('GET', 'b') end"] {
         expect_stop(&mut client, body, TIME);
     }
@@ -94,8 +94,11 @@ async fn no_script_catches_the_memory_limit() {
     }
     assert_eq!(stopped(&node, "memory").await, (BOMBS.len() * CATCHERS.len()) as f64);
     assert_error(&client.ask(&[b"EVAL", b"return 1", b"0", &[0; 2 * MIB]]), MEMORY);
-    for huge in ["local t = {} t[1], t[2] = t, t return t", "local t = {1} for _ = 1, 60 do t = {t, t} end return t"] {
-        assert_error(&client.script(huge), MEMORY);
+    for huge in [
+        "local t = {} t[1], t[2], t[3] = text, t, t return t",
+        "local t = {text} for _ = 1, 60 do t = {t, t} end return t",
+    ] {
+        assert_error(&client.script(&format!("local text = ('x'):rep(1e4) {huge}")), MEMORY);
     }
     // Neither the garbage of other scripts counts, nor much of its own.
     for _ in 0..10 {
@@ -118,12 +121,12 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     let nests =
         [("(", ")"), ("{", "}"), ("-", ""), ("1 ..", ""), ("1 +", ""), ("function() return ", " end"), ("type(", ")")];
     for (command, (opening, closing)) in ["EVAL", "EVAL_RO"].into_iter().flat_map(|it| nests.map(|nest| (it, nest))) {
-        for depth in [150, 330, 490, 990, 5_000] {
+        for depth in [150, 330, 490, 990, 2_000] {
             let script =
                 format!("local _ = {}1{} return 1", format!("{opening} ").repeat(depth), closing.repeat(depth));
             let reply = client.ask(&[command.as_bytes(), script.as_bytes(), b"0"]);
             assert!(
-                reply == 1 && depth < 5_000 || reply.to_string().contains("Error compiling"),
+                reply == 1 && depth < 2_000 || reply.to_string().contains("Error compiling"),
                 "{opening}: {reply:.200}"
             );
         }
@@ -138,17 +141,27 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
 async fn the_cache_is_bounded_and_keeps_a_script_that_is_used() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
-    let (used, filler) = (client.loaded("return 7"), "x".repeat(100_000));
+    let (used, filler) = (client.loaded("return 7"), "x".repeat(60_000));
     for number in 0..100 {
-        assert_eq!(client.script(&format!("local s = '{filler}{number}' return s:sub(100001)")), number.to_string());
+        assert_eq!(client.script(&format!("local s = '{filler}{number}' return s:sub(60001)")), number.to_string());
         client.expect(&used, json!([7]));
     }
     let memory = info(&mut client, "INFO memory");
     let number = |field: &str| memory[field].parse::<usize>().unwrap();
-    assert!((MIB..=4 * MIB).contains(&number("used_memory_scripts")) && number("number_of_cached_scripts") < 50);
+    assert!((MIB..=4 * MIB).contains(&number("used_memory_scripts")) && number("number_of_cached_scripts") < 75);
 }
 
 #[tokio::test]
+async fn constants_do_not_multiply_in_the_compiler() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, sums) = (node.client(), String::from_iter((0..4_000).map(|number| format!("a..'{number}',"))));
+    let script =
+        client.loaded(&format!("--!optimize 2\nlocal a = '{}' return #ARGV > 0 and {{{sums}}}", "x".repeat(4_000)));
+    client.expect(&script, json!([null]));
+    assert!(info(&mut client, "INFO memory")["used_memory_scripts"].parse::<usize>().unwrap() < MIB);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes 15 s"]
 async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     const CLIENTS: usize = 200;
