@@ -8,6 +8,7 @@ mod expiry;
 mod fan_out;
 mod keys;
 mod latency;
+mod messages;
 mod nodes;
 mod overload;
 mod reads;
@@ -35,7 +36,16 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "writes", about: "1 to 256 clients write one key a request", run: writes::single },
     Scenario { name: "many", about: "100 keys a request, new ones and existing ones", run: writes::many },
     Scenario { name: "mixed", about: "64 clients read 95 times and write 5 times in 100", run: writes::mixed },
-    Scenario { name: "redis", about: "redis-benchmark: strings, counters, hashes and sets", run: resp::run_all },
+    Scenario {
+        name: "redis",
+        about: "redis-benchmark: strings, counters, hashes, sets and scripts",
+        run: resp::run_all,
+    },
+    Scenario {
+        name: "messages",
+        about: "deliveries to 1,000 subscribers; the delay between nodes",
+        run: messages::run_all,
+    },
     Scenario {
         name: "collections",
         about: "a hash and a set of a million elements: writes, DEL, expiry",

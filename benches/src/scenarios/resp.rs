@@ -29,6 +29,23 @@ struct RespClients {
 
 const CLIENTS: RespClients = RespClients { connections: 64, pipeline: 1 };
 
+/// Scripts that count hits in a fixed window, with the commands of Flask-Limiter and of rate-limit-redis.
+const LIMITERS: [(&str, &str); 2] = [
+    (
+        "INCRBY",
+        "local hits = redis.call('INCRBY', KEYS[1], 1)
+         if hits == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+         return hits",
+    ),
+    (
+        "PTTL and INCR",
+        "local left = redis.call('PTTL', KEYS[1])
+         if left > 0 then return {redis.call('INCR', KEYS[1]), left} end
+         redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])
+         return {1, tonumber(ARGV[1])}",
+    ),
+];
+
 /// A command to measure, and the data that it needs.
 #[derive(Clone)]
 struct RespLoad {
@@ -60,10 +77,13 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for load in small_keys(few).iter().chain(&large_keys(many)) {
         compare(bench, &systems, load, CLIENTS)?;
     }
+    for (name, script) in LIMITERS {
+        compare(bench, &systems, &limiter(&systems[0], name, script, few)?, CLIENTS)?;
+    }
     Ok(())
 }
 
-fn start_node(name: &'static str, directory: &Path, binary: &Path) -> Result<System> {
+pub(super) fn start_node(name: &'static str, directory: &Path, binary: &Path) -> Result<System> {
     let (launch, port) = Launch::alone(directory)?.with_redis_port()?;
     Ok(System { name, processes: vec![launch.start(binary)?.process], ports: vec![port] })
 }
@@ -118,6 +138,19 @@ fn large_keys(elements: u64) -> [RespLoad; 3] {
             fill: (format!("SADD set{}", format!(" 000{KEY}").repeat(100)), elements),
         },
     ]
+}
+
+/// `node` tells the script's hash, which is the same on all systems.
+fn limiter(node: &System, name: &str, script: &str, keys: u64) -> Result<RespLoad> {
+    // Spaces would separate the words of the command.
+    let load = format!("SCRIPT LOAD {}", script.replace(' ', "\t"));
+    let hash = redis::string_reply(node.ports[0], &load)?;
+    Ok(RespLoad {
+        name: format!("a limiter's script with {name} on many counters"),
+        command: format!("EVALSHA {hash} 1 {hash:.4}:{RANDOM} 3600000"),
+        range: keys,
+        fill: (load, 1),
+    })
 }
 
 fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: RespClients) -> Result<()> {

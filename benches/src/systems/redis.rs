@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::{Shape, System, installed};
 use crate::load::{Amount, Keys, Pace, Protocol, Request, Right, Template, Workload, run};
@@ -48,15 +48,34 @@ pub fn fill(port: u16, command: &str, count: u64) -> Result<()> {
     run(&workload(port, vec![request]), 8, Pace::Closed, Amount::Requests(requests)).map(drop)
 }
 
+pub fn connect(port: u16) -> Result<TcpStream> {
+    let stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Sends a command on a new connection, and returns a function that reads a line of the reply.
+fn reply_lines(port: u16, command: &str) -> Result<impl FnMut() -> Result<String>> {
+    let mut stream = connect(port)?;
+    stream.write_all(encode(command).as_bytes())?;
+    let mut lines = BufReader::new(stream).lines();
+    Ok(move || Ok(lines.next().context("the server closed the connection")??))
+}
+
 /// Sends a command on a new connection, and checks its reply.
 pub fn expect_number(port: u16, command: &str, expected: u64) -> Result<()> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(encode(command).as_bytes())?;
-    let mut reply = String::new();
-    BufReader::new(stream).read_line(&mut reply)?;
-    ensure!(reply == format!(":{expected}\r\n"), "{command} is answered {reply:?} instead of {expected}");
+    let reply = reply_lines(port, command)?()?;
+    ensure!(reply == format!(":{expected}"), "{command} is answered {reply:?} instead of {expected}");
     Ok(())
+}
+
+/// Sends a command on a new connection, and returns its reply, which must be a string of one line.
+pub fn string_reply(port: u16, command: &str) -> Result<String> {
+    let mut next_line = reply_lines(port, command)?;
+    let head = next_line()?;
+    ensure!(head.starts_with('$'), "{command} is answered {head:?}");
+    next_line()
 }
 
 /// A load of one or several kinds of requests.
@@ -85,7 +104,8 @@ fn write_command(shape: Shape, keys: usize) -> String {
     format!("{name}{}", format!(" {} {}", shape.key(), shape.value()).repeat(keys))
 }
 
-fn encode(command: &str) -> String {
+/// Spaces separate the words of the command.
+pub fn encode(command: &str) -> String {
     let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
     format!("*{}\r\n{}", words.len(), words.concat())
 }
