@@ -9,6 +9,7 @@ use std::time::Duration;
 mod gated;
 mod keyspace_events;
 mod messages;
+mod slow_transactions;
 mod state_transfer;
 
 use self::gated::Gated;

@@ -15,7 +15,7 @@ use super::inbox::{Inbox, InboxClosed};
 use super::owner::Owner;
 
 /// After so long, the owner begins no further transaction in its step. Then peers and commits get their turn.
-const STEP_TIME: Duration = Duration::from_millis(10);
+pub(super) const STEP_TIME: Duration = Duration::from_millis(10);
 /// The stack of a thread that runs transactions. The compiler of scripts recurses. Only the part in use takes memory.
 pub const TRANSACTION_STACK_BYTES: usize = 16 << 20;
 
