@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import socket
+import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -17,6 +18,8 @@ from nodes import PATIENCE_SECONDS, ROOT, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
+# Without it, httpx loads all certificates for each request, and requests that should race hardly overlap.
+TLS = ssl.create_default_context()
 # Commands for `sites_at`.
 DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
 FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
@@ -108,4 +111,4 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
 
 
 def get(url: str, cookies: httpx.Cookies | None = None) -> httpx.Response:
-    return httpx.get(url, cookies=cookies, timeout=PATIENCE_SECONDS, trust_env=False)
+    return httpx.get(url, cookies=cookies, timeout=PATIENCE_SECONDS, trust_env=False, verify=TLS)

@@ -5,7 +5,9 @@ import re
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import nullcontext
 from itertools import cycle
+from threading import Lock
 
 import pytest
 
@@ -19,6 +21,9 @@ AT_ONCE = 3
 MISSING_COMMANDS = {
     "python/flask-moving-window": "LINDEX",
 }
+
+# PHP's sites share the name of a counter, and can't choose a database.
+PHP_SITE = Lock()
 
 Results = dict[str, Future[tuple[int, str]]]
 
@@ -44,7 +49,8 @@ def run(program: str, port: int) -> tuple[int, str]:
     # Python's programs flush their database, and share the name of a counter.
     database = 1 + all_programs().index(program) if kit == "python" else 0
     environment = os.environ | {"KIT_DB": str(database)}
-    with running(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    turn = PHP_SITE if part.startswith("php-session") else nullcontext()
+    with turn, running(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
         return process.returncode, output
 
