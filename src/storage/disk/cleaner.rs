@@ -58,7 +58,7 @@ pub(super) struct DiskRoom {
 impl DiskRoom {
     /// Leaves a margin for errors of the survey, and for writers. On a low disk, these add little.
     pub(super) fn fits(self, bytes: u64) -> bool {
-        bytes + if self.is_low { bytes / 2 } else { bytes } <= self.free
+        bytes + if self.is_low { bytes / 2 } else { bytes } < self.free
     }
 }
 

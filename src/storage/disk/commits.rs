@@ -72,9 +72,11 @@ impl CommitState {
         let engine = self.keys.engine();
         engine.compactor.wait_for_room()?;
         self.reclaimer.plan(engine, log.start(), &self.checkpoint, remover);
-        self.reclaimer.advance(engine, RECLAIMED_PER_TRIM_BYTES);
+        if engine.has_room_to_flush() {
+            self.reclaimer.advance(engine, RECLAIMED_PER_TRIM_BYTES);
+        }
         if engine.is_full() {
-            engine.seal(&self.checkpoint);
+            engine.seal_if_room(&self.checkpoint);
         }
         Ok(())
     }

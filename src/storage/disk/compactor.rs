@@ -1,8 +1,8 @@
 //! Background work of the engine, on two threads: one flushes write buffers to tables, the other compacts tables.
 //!
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
-//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction; commits
-//! continue until there are too many tables. A compaction that the disk has no room for waits, and writers go on. If many
+//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a compaction
+//! that the disk has no room for waits; commits then continue until there are too many tables. If many
 //! records are tombstones, which listings have to skip, all tables are compacted. The [cleaner](super::cleaner) runs when
 //! nothing else is to do.
 
@@ -35,8 +35,12 @@ const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has so many layers of tables: a read may look into each, and into one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
 
-/// After a damaged table has ended compaction, commits fail when level 0 has so many layers.
-const MAX_L0_DEPTH_AFTER_DAMAGE: usize = 200;
+/// While no compaction can run, work that only frees space adds no layer beyond this.
+const MAX_L0_DEPTH_FOR_UPKEEP: usize = 150;
+/// Then commits fail at this depth. The engine stores it in one byte, and could not open a deeper tree.
+const MAX_L0_DEPTH_WITHOUT_COMPACTION: usize = 200;
+/// Left for the engine's list of tables, and for the next file of the log.
+const LAST_BYTES: u64 = 2 << 20;
 
 /// A deleted key leaves a tombstone, until all older tables are merged with it. A full compaction runs when there are
 /// at least `MIN_TOMBSTONES`, and at least one per `RECORDS_PER_TOMBSTONE` records. This bounds the number of records
@@ -145,8 +149,17 @@ impl Compactor {
     /// Whether the flush of the newest buffer would let a compaction drop many tombstones, or much garbage.
     pub(super) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
         let frees_space = self.shared.lock().wants_flush;
+        // While compaction is behind, a flush would not lead to one.
+        let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
         (frees_space && buffer.record_count() > 0)
-            || (buffer.tombstone_count() > 0 && self.shared.has_many_tombstones(buffer))
+            || (buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer))
+    }
+
+    /// Whether the disk and level 0 have room for a flush that no commit needs. A flush that fails ends all commits.
+    pub(super) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
+        let sealed: u64 = self.shared.lock().sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
+        sealed + buffer.memory_bytes() < self.shared.free_bytes()
+            && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_UPKEEP
     }
 
     /// Returns a number that changes soon after the tables do.
@@ -177,6 +190,11 @@ impl Compactor {
             let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
             has_room && state.sealed.len() < MAX_SEALED_BUFFERS
         })
+    }
+
+    #[cfg(test)]
+    pub(super) fn stop_compaction(&self) {
+        self.shared.stop_compaction("a test says so");
     }
 
     #[cfg(test)]
@@ -226,8 +244,9 @@ impl CompactorShared {
                 state.sealed.pop_front();
                 state.flushed_position = position.unwrap_or(state.flushed_position);
                 state.may_compact = true;
-                if state.is_stuck && self.tree.l0_run_count() >= MAX_L0_DEPTH_AFTER_DAMAGE {
-                    state.failure = Some("a table is damaged, and too many tables wait for compaction".to_owned());
+                if self.tree.l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
+                    let cause = if state.is_stuck { "a table is damaged" } else { "the disk is too full" };
+                    state.failure = Some(format!("{cause}, and too many tables wait for compaction"));
                 }
                 self.changed.notify_all();
             }
@@ -276,7 +295,7 @@ impl CompactorShared {
         let free = self.free_bytes();
         let leveled = leveled(free);
         let needed = self.space_for(&leveled);
-        let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) > free);
+        let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) >= free);
         if !std::mem::replace(&mut self.lock().awaits_space, is_awaited) && is_awaited {
             tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
         }
@@ -286,7 +305,9 @@ impl CompactorShared {
         let room = self.room();
         let step = cleaner.plan(tree, &versions.buffers(), room)?;
         self.lock().wants_flush = step == Some(CleaningStep::Flush);
-        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(cleaner.usage.live());
+        // The engine keeps the garbage that a reader of older tables may see.
+        let kept = if tree.version_free_list_len() == 0 { cleaner.usage.live() } else { cleaner.usage.all };
+        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
         if slows_listings || step == Some(CleaningStep::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
             self.lock().kept_tombstones = tree.tombstone_count();
@@ -313,13 +334,14 @@ impl CompactorShared {
     fn room(&self) -> DiskRoom {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.lock();
         // Even all tables of a small tree are few enough for level 0.
-        let is_level_0_full = awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES;
+        let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
+            || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
         DiskRoom { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
     /// If the disk does not answer, a write will show what is wrong.
     fn free_bytes(&self) -> u64 {
-        directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free)
+        directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free.saturating_sub(LAST_BYTES))
     }
 
     /// Whether a full compaction would be due after the flush of a buffer.

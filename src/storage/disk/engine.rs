@@ -166,6 +166,15 @@ impl Engine {
         self.replace_buffer(Some(checkpoint.position));
     }
 
+    /// Seals the buffer in order to free space, if its flush has room. Returns whether it did.
+    pub(super) fn seal_if_room(&self, checkpoint: &Checkpoint) -> bool {
+        self.has_room_to_flush().then(|| self.seal(checkpoint)).is_some()
+    }
+
+    pub(super) fn has_room_to_flush(&self) -> bool {
+        self.compactor.has_room_for(&self.buffer())
+    }
+
     /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.
     pub(super) fn seal_without_checkpoint(&self) {
         self.replace_buffer(None);

@@ -348,7 +348,7 @@ impl Storage for DiskStorage {
         commits.reclaim(&self.shared.log, &self.generations.remover)?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
         if keys.engine().wants_flush() {
-            keys.engine().seal(checkpoint);
+            keys.engine().seal_if_room(checkpoint);
         }
         // The present snapshot still reads the tables from before the last compaction.
         self.publish(&commits);
@@ -359,7 +359,7 @@ impl Storage for DiskStorage {
         // A restart replays the ops that are not in tables yet, so the log must keep them.
         let (flushed_position, sealed_position) = keys.engine().compactor.checkpoints();
         if wanted > sealed_position {
-            keys.engine().seal(checkpoint);
+            keys.engine().seal_if_room(checkpoint);
         }
         commits.drop_log(&self.shared.log, wanted.min(flushed_position))
     }

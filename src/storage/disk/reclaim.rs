@@ -1,5 +1,5 @@
 //! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
-//! records of their keys, and then deletes them. This runs between commits, in small steps.
+//! tables, and then deletes them. This runs between commits, in small steps.
 
 use super::engine::Engine;
 use super::generation::FileRemover;
@@ -28,7 +28,7 @@ impl Reclaimer {
         self.queue = sparse.into_iter().map(|(file, _)| file).collect();
 
         if unused.iter().any(|(_, usage)| engine.buffer().has_write(usage.lowered)) {
-            engine.seal(checkpoint);
+            engine.seal_if_room(checkpoint);
         }
         let (settled, mut paths) = (engine.settled(), Vec::new());
         for (file, _) in unused.into_iter().filter(|(_, usage)| usage.lowered <= settled) {

@@ -35,9 +35,10 @@ impl DiskStorage {
         if self.open_section_bytes() > 0 {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
             keys.engine().compactor.wait_for_room()?;
-            keys.engine().seal(checkpoint);
-            let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
-            commits.rotate(position, base)?;
+            if keys.engine().seal_if_room(checkpoint) {
+                let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
+                commits.rotate(position, base)?;
+            }
         }
         Ok(commits.floor.clone())
     }

@@ -70,14 +70,14 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Returns the node's cluster time in milliseconds.
-    pub(super) fn time_ms(&mut self) -> u64 {
+    pub(crate) fn time_ms(&mut self) -> u64 {
         let time = self.call("TIME");
         let [seconds, micros] = [0, 1].map(|at| time[at].as_str().unwrap().parse::<u64>().unwrap());
         seconds * 1_000 + micros / 1_000
     }
 
     /// Waits until the node's cluster time is later than this.
-    pub(super) async fn until_after(&mut self, time_ms: u64) {
+    pub(crate) async fn until_after(&mut self, time_ms: u64) {
         until(async || (self.time_ms() > time_ms).then_some(()), async || format!("{time_ms} does not pass")).await;
     }
 

@@ -67,3 +67,18 @@ fn an_older_snapshot_still_reads_the_deleted_keys() {
     keys(&store).engine().compactor.wait_for_flush().unwrap();
     assert_eq!(before.keys("", None, usize::MAX).unwrap().len() as u64, KEYS);
 }
+
+#[test]
+fn freeing_space_without_compactions_leaves_a_store_that_commits_and_opens() {
+    const ROUNDS: u64 = 300;
+    let directory = OnDisk::new();
+    let (store, _) = directory.open();
+    let mut log = Log::default();
+    keys(&store).engine().compactor.stop_compaction();
+    for counter in 1..=ROUNDS {
+        log.write(&store, origin(0, 7).dot(counter), &[(&counter.to_string(), Some("v"))]);
+        store.close_log_section().unwrap();
+    }
+    drop(store);
+    assert_eq!(directory.open().0.snapshot().unwrap().walk("", None).count() as u64, ROUNDS);
+}

@@ -155,6 +155,27 @@ async fn every_kind_of_delete_may_use_the_reserve() {
 /// The values that stay don't fit into the free space a second time.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
+async fn node_survives_a_disk_that_another_program_fills_completely() {
+    if !enter_mounts() {
+        return;
+    }
+    let mut small = SmallCluster::start([50; 3], 50, |_, launch| launch).await;
+    let mut client = small.client(0);
+    while small.batches * BATCH * VALUE_BYTES < 8 * MIB {
+        assert!(small.write(&mut client, ""));
+    }
+    small.cluster.until_acknowledged().await;
+    small.leave(0, 0).await;
+    // The node looks for space to free once a second. That work must not need space.
+    let noticed = client.time_ms();
+    client.until_after(noticed + 4_000).await;
+    std::fs::remove_file(small.ballast(0)).unwrap();
+    small.until_recovered(small.batches * BATCH).await;
+    client.call("SET after v");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
 async fn deleting_a_part_makes_room_also_after_a_restart() {
     if !enter_mounts() {
         return;
