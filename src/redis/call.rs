@@ -33,6 +33,8 @@ pub(super) struct ClientSession {
     /// `None` before `AUTH`, and on a node without tokens.
     pub(super) grant: Option<Arc<Grant>>,
     pub(super) watched: Option<Arc<Watchlist>>,
+    /// Whether the client has asked for the debugger of scripts, whose writes Redis would undo.
+    pub(super) wants_debugger: bool,
     pub(super) last_write: Option<Dot>,
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],

@@ -8,9 +8,15 @@ use crate::redis::scripts;
 use crate::security::auth::Scope;
 
 const NO_SCRIPT: CommandError = coded("NOSCRIPT", "No matching script. Please use EVAL.");
+const NO_DEBUGGER: CommandError =
+    error("this server has no debugger, so it runs no script on this connection until SCRIPT DEBUG NO");
 
 pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     require_keys(call)?;
+    // `redis-cli --ldb` ignores the error of `SCRIPT DEBUG`, and its user expects that nothing is written.
+    if call.session.wants_debugger {
+        return Err(NO_DEBUGGER);
+    }
     let (source, keys) = (call.bytes()?, key_count(call)?);
     let script = scripts::load(call, source)?;
     scripts::run(call, &script, keys, is_read_only)
@@ -41,6 +47,10 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
             call.check_covered("", "all keys with the prefix")?;
             cache.clear();
             Ok(OK)
+        }
+        (b"debug", 1) => {
+            call.session.wants_debugger = call.option().as_deref() != Some("no");
+            if call.session.wants_debugger { Err(NO_DEBUGGER) } else { Ok(OK) }
         }
         (b"kill", 0) => Err(coded("NOTBUSY", "No scripts in execution right now.")),
         _ => Err(subcommand_error(call, subcommand)),

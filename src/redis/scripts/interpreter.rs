@@ -64,7 +64,9 @@ impl Interpreter {
         // The globals never change, so the interpreter may look them up when it loads a script.
         lua.globals().set_safeenv(true);
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().goal(HEAP_GOAL).step_multiplier(COLLECTOR_SPEED)));
-        lua.set_interrupt(|_| limits::check_time().map(|()| VmState::Continue));
+        lua.set_interrupt(|lua| {
+            limits::check_time().and_then(|()| limits::collect_if_short(lua)).map(|()| VmState::Continue)
+        });
         steps::watch(&lua)?;
         Ok(Box::new(Self { lua, driver, loaded: HashMap::default() }))
     }

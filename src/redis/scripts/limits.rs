@@ -16,18 +16,34 @@ pub(super) enum StopReason {
 
 thread_local! {
     static DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// The size of the heap at which all garbage is collected, and the size that it must not pass.
+    static HEAP_BYTES: Cell<(usize, usize)> = const { Cell::new((usize::MAX, usize::MAX)) };
     static STOP: Cell<Option<StopReason>> = const { Cell::new(None) };
 }
 
 /// Sets the limits. The memory that the interpreter has already does not count.
 pub(super) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result<()> {
     DEADLINE.set(Some(deadline));
-    lua.set_memory_limit(lua.used_memory() + memory_bytes).map(drop)
+    let used = lua.used_memory();
+    HEAP_BYTES.set((used + memory_bytes / 2, used + memory_bytes));
+    lua.set_memory_limit(used + memory_bytes).map(drop)
+}
+
+/// Collects all garbage when the script has used half of the room that it had left. Luau's own collector falls behind large
+/// strings, and an allocation over the limit fails without a collection.
+pub(super) fn collect_if_short(lua: &Lua) -> Result<()> {
+    let (threshold, limit) = HEAP_BYTES.get();
+    if lua.used_memory() > threshold {
+        lua.gc_collect()?;
+        HEAP_BYTES.set((lua.used_memory().midpoint(limit), limit));
+    }
+    Ok(())
 }
 
 /// Lifts the limits, and returns why the script was stopped, if it was.
 pub(super) fn end(lua: &Lua) -> Option<StopReason> {
     DEADLINE.set(None);
+    HEAP_BYTES.set((usize::MAX, usize::MAX));
     // This fails only for a state with a foreign allocator.
     let _ = lua.set_memory_limit(0);
     STOP.take()

@@ -52,18 +52,18 @@ function coroutine.resume(...)
     return checked(resume(...))
 end
 
-local function command(protocol, ...)
-    if select("#", ...) > MAX_ARGUMENTS then
-        fail("too many arguments for a command")
+-- Returns a function that runs a command. It makes no further call, because each costs a look at the clock.
+local function caller(raises, only_checks)
+    return function(...)
+        if select("#", ...) > MAX_ARGUMENTS then
+            fail("too many arguments for a command")
+        end
+        local reply, has_failed = execute(not only_checks and resp or nil, ...)
+        if has_failed and raises then
+            error(reply)
+        end
+        return reply
     end
-    return execute(protocol, ...)
-end
-
-local function raising(reply, has_failed)
-    if has_failed then
-        error(reply)
-    end
-    return reply
 end
 
 local function is_one_string(...)
@@ -76,17 +76,9 @@ redis = {
     REDIS_VERSION = version, REDIS_VERSION_NUM = 0x070000,
 }
 
-function redis.call(...)
-    return raising(command(resp, ...))
-end
-
-function redis.pcall(...)
-    return (command(resp, ...))
-end
-
-function redis.acl_check_cmd(...)
-    return raising(command(nil, ...))
-end
+redis.call = caller(true, false)
+redis.pcall = caller(false, false)
+redis.acl_check_cmd = caller(true, true)
 
 function redis.status_reply(...)
     return is_one_string(...) and { ok = ... } or { err = "ERR wrong number or type of arguments" }

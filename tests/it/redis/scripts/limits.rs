@@ -85,6 +85,20 @@ async fn the_scripts_of_a_transaction_share_the_time_limit() {
 }
 
 #[tokio::test]
+async fn garbage_does_not_count_as_memory() {
+    let node = RedisNode::start(&[(TIME, "5000")]).await;
+    assert_eq!(node.client().script("for i = 1, 100 do local s = ('a'):rep(2e6 + i) end return 1"), 1);
+}
+
+#[tokio::test]
+async fn a_client_that_asks_for_the_debugger_writes_nothing() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, eval) = (node.client(), "EVAL return(redis.call('INCR','n')) 0");
+    client.expect_error(&format!("SCRIPT DEBUG YES; {eval}"), "no debugger");
+    client.expect(&format!("SCRIPT DEBUG NO; {eval}"), json!(["+OK", 1]));
+}
+
+#[tokio::test]
 async fn no_script_catches_the_memory_limit() {
     let node = RedisNode::start(&[(TIME, "5000"), (MEMORY, "1048576")]).await;
     let mut client = node.client();
