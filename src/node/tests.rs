@@ -256,6 +256,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
         vector: VersionVector::default(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     let digest = Push { cluster: "test".into(), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };

@@ -41,6 +41,7 @@ fn an_answer() -> PushAnswer {
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None }

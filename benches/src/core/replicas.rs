@@ -164,6 +164,7 @@ pub(super) fn pushes(times: usize) -> Vec<Push> {
             vector,
             protocol: Protocol::OWN,
             wants_state: false,
+            is_full: false,
             clock: None,
         };
         Push { cluster: "bench".into(), to: Some(NodeId(1)), sender, ops, echo: None }
@@ -202,6 +203,7 @@ fn two_of_many() -> [Node; 2] {
                 vector: vector.clone(),
                 protocol: Protocol::OWN,
                 wants_state: false,
+                is_full: false,
                 clock: None,
             };
             let push = Push { cluster: "bench".into(), to: Some(NodeId(to)), sender, ops: ops.clone(), echo: None };
@@ -230,6 +232,7 @@ pub(super) fn digest(times: usize) -> Box<dyn FnMut()> {
         vector: vector.clone(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     let digest = |number| Push {

@@ -62,6 +62,9 @@ struct StatementDto {
     wants_state: Option<bool>,
     #[n(10)]
     clock: Option<u64>,
+    /// Present only if true; older nodes skip it.
+    #[n(11)]
+    is_full: Option<bool>,
 }
 
 #[derive(Encode, Decode)]
@@ -187,7 +190,7 @@ pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<
 }
 
 fn write_statement(statement: &Statement) -> StatementDto {
-    let Statement { node, boot, number, vector, protocol, wants_state, clock } = statement;
+    let Statement { node, boot, number, vector, protocol, wants_state, is_full, clock } = statement;
     let Protocol { oldest, newest } = *protocol;
     let protocol = Some(ProtocolDto { oldest, newest });
     StatementDto {
@@ -197,12 +200,13 @@ fn write_statement(statement: &Statement) -> StatementDto {
         vector: dto::write_vector(vector),
         protocol,
         wants_state: wants_state.then_some(true),
+        is_full: is_full.then_some(true),
         clock: clock.map(|wall| wall.0),
     }
 }
 
 fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
-    let StatementDto { node, boot, number, vector, protocol, wants_state, clock } = dto;
+    let StatementDto { node, boot, number, vector, protocol, wants_state, is_full, clock } = dto;
     let node = NodeId(node);
     let said = |ProtocolDto { oldest, newest }| Protocol { oldest, newest };
     let protocol = protocol.map_or(Protocol::UNVERSIONED, said);
@@ -220,6 +224,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         vector,
         protocol,
         wants_state: wants_state.unwrap_or(false),
+        is_full: is_full.unwrap_or(false),
         clock: clock.map(WallMs),
     })
 }

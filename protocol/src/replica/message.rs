@@ -24,6 +24,8 @@ pub struct Statement {
     pub protocol: Protocol,
     /// Whether the node needs the whole state of a peer: its stored data is damaged, or its disk has no room for the ops.
     pub wants_state: bool,
+    /// Whether the node's disk has no room for the ops of its peers, and so none for clients' writes either.
+    pub is_full: bool,
     /// The node's own wall clock; `None` from nodes before version 3 of the protocol.
     pub clock: Option<WallMs>,
 }

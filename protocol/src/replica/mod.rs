@@ -406,6 +406,7 @@ impl Replica {
             vector: self.applied.clone(),
             protocol: Protocol::OWN,
             wants_state: self.wants_state || self.disk_shortage == DiskShortage::PeerOps,
+            is_full: self.disk_shortage == DiskShortage::PeerOps,
             clock: Some(self.now.wall),
         }
     }

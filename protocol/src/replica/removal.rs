@@ -38,8 +38,8 @@ pub(super) struct PeerHorizon {
     /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
     /// load, the newest is always ahead of this node.
     awaited: Option<(MonoMs, Statement)>,
-    /// When the last statement was asked for, if the peer wanted a state in it.
-    wanted_state: Option<MonoMs>,
+    /// When the last statement was asked for, if the peer was full by it.
+    was_full: Option<MonoMs>,
 }
 
 impl PeerHorizon {
@@ -52,7 +52,7 @@ impl PeerHorizon {
         ancestry: &Ancestry,
     ) {
         let has_all = |statement: &Statement| ancestry.includes(applied, &statement.vector);
-        self.wanted_state = statement.wants_state.then_some(sent);
+        self.was_full = statement.is_full.then_some(sent);
         if has_all(statement) {
             (self.reached, self.awaited) = (Some(sent), None);
             return;
@@ -73,9 +73,9 @@ impl Replica {
         self.disk_shortage = shortage;
         let mut peers = self.horizons.iter().zip(&self.links);
         if shortage == DiskShortage::PeerOps
-            && peers.all(|(peer, link)| peer.wanted_state.is_some() || link.view().away_since.is_some())
+            && peers.all(|(peer, link)| peer.was_full.is_some() || link.view().away_since.is_some())
         {
-            self.horizons.iter_mut().for_each(|peer| peer.reached = peer.reached.max(peer.wanted_state));
+            self.horizons.iter_mut().for_each(|peer| peer.reached = peer.reached.max(peer.was_full));
         }
     }
 

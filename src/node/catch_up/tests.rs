@@ -27,8 +27,16 @@ impl TrackedNode {
 
     fn answer(&mut self, peer: u32, boot: u64, ops: u64) -> CatchUp {
         let (node, vector, link) = (NodeId(peer), vector(ops), peer as usize - 1);
-        let statement =
-            Statement { node, boot, number: 1, vector, protocol: Protocol::OWN, wants_state: false, clock: None };
+        let statement = Statement {
+            node,
+            boot,
+            number: 1,
+            vector,
+            protocol: Protocol::OWN,
+            wants_state: false,
+            is_full: false,
+            clock: None,
+        };
         self.view.links[link].away_since = None;
         self.tracker.answered(self.now, link, &statement);
         self.state()

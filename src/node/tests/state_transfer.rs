@@ -52,6 +52,7 @@ impl Peer {
             vector: self.vector(),
             protocol: Protocol::OWN,
             wants_state: false,
+            is_full: false,
             clock: None,
         };
         let push = Push { cluster: "test".into(), to: Some(NodeId(0)), sender: statement, ops: vec![], echo: None };

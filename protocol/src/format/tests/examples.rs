@@ -138,6 +138,7 @@ fn statement(node: u32) -> Statement {
         vector: vector(),
         protocol: Protocol { oldest: 1, newest: 2 },
         wants_state: false,
+        is_full: false,
         clock: None,
     }
 }

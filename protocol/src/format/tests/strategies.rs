@@ -208,14 +208,15 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
 }
 
 fn any_statement() -> impl Strategy<Value = Statement> {
-    let said = (any::<(u32, u64, u64, bool, Option<u64>)>(), any_vector(), any_protocol());
-    said.prop_map(|((node, boot, number, wants_state, clock), vector, protocol)| Statement {
+    let said = (any::<(u32, u64, u64, bool, bool, Option<u64>)>(), any_vector(), any_protocol());
+    said.prop_map(|((node, boot, number, wants_state, is_full, clock), vector, protocol)| Statement {
         node: NodeId(node),
         boot,
         number,
         vector,
         protocol,
         wants_state,
+        is_full,
         clock: clock.map(WallMs),
     })
 }

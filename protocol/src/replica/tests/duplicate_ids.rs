@@ -169,6 +169,7 @@ fn statement(node: NodeId, boot: u64, number: u64) -> Statement {
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     }
 }

@@ -82,6 +82,7 @@ pub(super) fn statement(node: NodeId, boot: u64, number: u64, vector: &[Dot]) ->
         vector: vector.iter().copied().collect(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     }
 }

@@ -7,11 +7,11 @@ use crate::replica::{DiskShortage, Input, Statement};
 const PEER: NodeId = NodeId(1);
 
 /// Returns whether a node may remove anything while it lacks an op of its only peer.
-fn may_remove(shortage: DiskShortage, peer_wants_state: bool) -> bool {
+fn may_remove(shortage: DiskShortage, peer_is_full: bool) -> bool {
     let mut single = SingleReplica::new(Some(PEER));
     let lacked = Origin::new(PEER, Incarnation(7)).dot(1);
     let clock = Some(WallMs(single.now_ms));
-    let answer = Statement { wants_state: peer_wants_state, clock, ..statement(PEER, 7, 1, &[lacked]) };
+    let answer = Statement { wants_state: true, is_full: peer_is_full, clock, ..statement(PEER, 7, 1, &[lacked]) };
     drop(single.answered(Vec::new(), answer, Vec::new()));
     single.replica.set_disk_shortage(shortage);
     drop(single.feed(Input::Tick));
@@ -21,6 +21,6 @@ fn may_remove(shortage: DiskShortage, peer_wants_state: bool) -> bool {
 #[test]
 fn only_a_deadlock_allows_removals_without_the_ops_of_a_peer() {
     assert!(may_remove(DiskShortage::PeerOps, true));
-    assert!(!may_remove(DiskShortage::PeerOps, false), "the peer may still renew values");
+    assert!(!may_remove(DiskShortage::PeerOps, false), "a peer with damaged keys still renews values");
     assert!(!may_remove(DiskShortage::ClientWrites, true), "this node can get the ops");
 }

@@ -56,6 +56,7 @@ fn push(replica: &mut Replica, at: u64, sender: u32, origin: Option<u32>) -> Vec
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     let push = Push { cluster: "test".into(), to: None, sender, ops: origin.into_iter().map(op).collect(), echo: None };
@@ -119,6 +120,7 @@ fn unidentified_address_defers_unknown_node_reports() {
         vector: VersionVector::new(),
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     let answer = PushAnswer { receiver, implied: vec![], missing: vec![], redundant: 0, duplicate_ms: None };

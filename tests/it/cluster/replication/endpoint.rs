@@ -39,6 +39,7 @@ fn a_push() -> Push {
         vector,
         protocol: Protocol::OWN,
         wants_state: false,
+        is_full: false,
         clock: None,
     };
     Push { cluster: Arc::from("test"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }

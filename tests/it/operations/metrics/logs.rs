@@ -61,7 +61,16 @@ const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 /// A statement of node 1, which does not exist.
 fn statement(counters: &[u64], number: u64) -> Statement {
     let vector = VersionVector::from_iter(counters.iter().map(|counter| ORIGIN.dot(*counter)));
-    Statement { node: NodeId(1), boot: 1, number, vector, protocol: Protocol::OWN, wants_state: false, clock: None }
+    Statement {
+        node: NodeId(1),
+        boot: 1,
+        number,
+        vector,
+        protocol: Protocol::OWN,
+        wants_state: false,
+        is_full: false,
+        clock: None,
+    }
 }
 
 /// A push of these ops from node 1, which does not exist.
