@@ -53,17 +53,27 @@ impl RedisMetrics {
             "Scripts that had to wait for a long turn.",
             registry
         );
-        let stopped_scripts = counter("causeway_redis_stopped_scripts_total", "Scripts that passed a limit.", "limit");
+        // An alert can't see the first increase of a series that does not begin at 0.
+        let from_zero = |name, help, label, values: &[&str]| {
+            let series: IntCounterVec = counter(name, help, label).expect(UNIQUE);
+            values.iter().for_each(|value| series.with_label_values(&[value]).reset());
+            series
+        };
         Self {
             shared,
             slow_scripts: slow_scripts.expect(UNIQUE),
-            stopped_scripts: stopped_scripts.expect(UNIQUE),
-            dropped_subscribers: counter(
+            stopped_scripts: from_zero(
+                "causeway_redis_stopped_scripts_total",
+                "Scripts that passed a limit.",
+                "limit",
+                &["time", "memory"],
+            ),
+            dropped_subscribers: from_zero(
                 "causeway_redis_dropped_subscribers_total",
                 "Subscribers that were disconnected because they missed messages.",
                 "reason",
-            )
-            .expect(UNIQUE),
+                &["slow", "backlog", "gap"],
+            ),
             commands: counter("causeway_redis_commands_total", "Commands of the Redis protocol.", "command")
                 .expect(UNIQUE),
             errors: counter("causeway_redis_errors_total", "Error replies, by their first word.", "code")

@@ -56,9 +56,6 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(shared: Arc<BrokerState>, max_bytes: usize, dropped: IntCounterVec) -> Self {
-        for reason in ["slow", "backlog", "gap"] {
-            dropped.with_label_values(&[reason]);
-        }
         Self { shared, unread: Budget::new(max_bytes), last_run: 0, dropped }
     }
 
