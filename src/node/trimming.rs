@@ -87,7 +87,8 @@ impl Trimming {
     pub(super) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
         // The rest is for the part that is being appended to.
-        let max_bytes = (self.max_bytes - self.max_bytes / 16).min(self.low_on_space.unwrap_or(u64::MAX));
+        let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
+        let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {
             let is_too_much = bytes > max_bytes && !self.keeps;
             bytes -= section.bytes;

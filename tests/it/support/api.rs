@@ -98,8 +98,10 @@ impl Api {
 
     /// Waits until the node has trimmed its log to about `max_bytes`, so that the log no longer has old writes.
     pub(crate) async fn until_trimmed(&self, max_bytes: u64) {
+        /// The last commit may pass the end of its file. It has a push of 1 MiB, and one more value.
+        const COMMIT_BYTES: u64 = 3 << 19;
         let log_bytes = async || self.metric("causeway_log_bytes").await.unwrap();
-        let trimmed = async || (log_bytes().await <= 1.25 * max_bytes as f64).then_some(());
+        let trimmed = async || (log_bytes().await <= (max_bytes + COMMIT_BYTES) as f64).then_some(());
         until(trimmed, async || format!("the log has {} bytes", log_bytes().await)).await;
     }
 
