@@ -1,7 +1,7 @@
 //! Lua scripts. `docs/scripts.md` describes them for users.
 //!
 //! A script is [compiled](cache) once, and runs in the [`interpreter`] of the thread that runs its batch: a writer, or the
-//! [`thread`] for scripts that can't write. Its commands work on the batch's keyspace ([`run`]), and [`conversions`] turn
+//! [`thread`] for scripts that can't write. Its commands work on the batch's keyspace ([`mod@run`]), and [`conversions`] turn
 //! their replies into Lua values, and the script's result into a reply.
 //!
 //! All other writes wait for a script. So a script first gets a short trial. If it needs more, its batch is dropped, and runs

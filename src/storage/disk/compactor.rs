@@ -1,10 +1,10 @@
 //! Background work of the engine, on two threads: one flushes write buffers to tables, the other compacts tables.
 //!
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
-//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a compaction
-//! that the disk has no room for waits; commits then continue until there are too many tables. If many
-//! records are tombstones, which listings have to skip, all tables are compacted. The [cleaner](super::cleaner) runs when
-//! nothing else is to do.
+//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a
+//! compaction that the disk has no room for waits; commits then continue until there are too many tables. If many
+//! records are tombstones, which listings have to skip, all tables are compacted. The [`cleaner`] runs when nothing
+//! else is to do.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
