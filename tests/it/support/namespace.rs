@@ -91,10 +91,12 @@ impl SmallDisk {
         space.f_bavail * space.f_frsize
     }
 
-    /// Resizes the file `ballast` so that `free` bytes are left.
+    /// Resizes the file `ballast` so that `free` bytes are left. Fewer stay if the other files are too large for that, as
+    /// they may be during a compaction.
     pub(crate) fn leave(&self, ballast: &Path, free: u64) {
         let file = fs::OpenOptions::new().create(true).append(true).open(ballast).unwrap();
-        let length = file.metadata().unwrap().len() + self.free() - free;
+        // `fallocate` refuses a length of 0.
+        let length = (file.metadata().unwrap().len() + self.free()).saturating_sub(free).max(1);
         file.set_len(length).unwrap();
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
     }

@@ -188,7 +188,14 @@ async fn deleting_a_part_makes_room_also_after_a_restart() {
     small.cluster.nodes.remove(0).kill();
     small.disks[0].leave(&small.ballast(0), 85 * MIB);
     let node = small.cluster.launches[0].start();
-    let is_full = async || send(node.api.request(Method::GET, "/readyz")).await.ok().filter(|it| it.status == 507);
+    let is_full = async || {
+        let answer = send(node.api.request(Method::GET, "/readyz")).await.ok()?;
+        // If the kill has interrupted a compaction, the start has freed the space of its files.
+        if answer.status != 507 {
+            small.disks[0].leave(&small.ballast(0), 85 * MIB);
+        }
+        (answer.status == 507).then_some(())
+    };
     until(is_full, async || node.log()).await;
 
     let (mut client, keys) = (small.client(0), small.batches * BATCH);
