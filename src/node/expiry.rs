@@ -45,7 +45,7 @@ impl GarbageSearch {
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
             let (garbage, rest) = match self.begun.take() {
                 Some(begun) => begun,
-                None => (self.storage.siblings(&key)?.garbage(self.horizon), NameRange::ALL),
+                None => (self.storage.siblings(&key)?.garbage(self.horizon), NameRange::all()),
             };
             let mut names: Vec<Name> = Vec::new();
             for record in garbage.concerns_elements().then(|| self.storage.elements(&key, &rest)).into_iter().flatten()

@@ -21,6 +21,7 @@ use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::versions::OlderPeer;
+use super::waiters::KeyWaiters;
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{AcceptedWrite, Input, LinkId, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError};
 use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
@@ -59,6 +60,7 @@ pub(super) struct HandleShared {
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) sink: SinkSlot,
     pub(super) events: Arc<KeyspaceEvents>,
+    pub(super) waiters: Arc<KeyWaiters>,
     pub(super) started: WallMs,
     /// The zero of the replica's monotonic time.
     pub(super) epoch: Instant,

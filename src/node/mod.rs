@@ -37,6 +37,7 @@ mod tests;
 mod transaction;
 mod trimming;
 mod versions;
+mod waiters;
 mod waiting;
 mod writers;
 
@@ -56,6 +57,7 @@ pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
 pub use transaction::KeyReader;
 pub use versions::OlderPeer;
+pub use waiters::Waiter;
 pub use waiting::{NotReached, OriginGap};
 pub use writers::TRANSACTION_STACK_BYTES;
 

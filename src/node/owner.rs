@@ -20,6 +20,7 @@ use super::state_transfer::TransferProgress;
 use super::state_transfer::TransferReceiver;
 use super::trimming::{CHECK_INTERVAL, Trimming};
 use super::versions::PeerVersions;
+use super::waiters::KeyWaiters;
 use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
@@ -43,6 +44,7 @@ pub(super) struct Owner {
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) sink: SinkSlot,
     pub(super) events: Arc<KeyspaceEvents>,
+    pub(super) waiters: Arc<KeyWaiters>,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) waiting: InProgress,
 }
@@ -61,6 +63,8 @@ pub(super) struct InProgress {
     held_back: VecDeque<Command>,
     /// The known damage of the store at the last check.
     damage: Damage,
+    /// How many keys have had a double pop.
+    double_pop_keys: u64,
     next_request: u64,
     writes: BTreeMap<RequestId, AdmittedRequest<WriteReply>>,
     pushes: BTreeMap<RequestId, AdmittedRequest<Result<PushAnswer, Rejection>>>,
@@ -187,6 +191,7 @@ impl Owner {
                 self.note_shortage();
                 self.lose_messages();
                 self.feed(Input::Installed(installed));
+                self.waiters.all_changed();
                 let took_ms = wall_now().0.saturating_sub(began.0);
                 tracing::info!(%peer, keys, bytes, took_ms, "a peer's state was merged into this node's");
                 Ok(())
@@ -352,11 +357,25 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
+            Effect::DoublePop { key } => self.warn_of_double_pop(&key),
+        }
+    }
+
+    fn warn_of_double_pop(&mut self, key: &str) {
+        /// A program with a queue for each user must not flood the log.
+        const MAX_WARNINGS: u64 = 100;
+        self.waiting.double_pop_keys += 1;
+        if self.waiting.double_pop_keys <= MAX_WARNINGS {
+            tracing::warn!(
+                ?key,
+                "consumers at this node and at a peer got the same element: connect all consumers of a queue to one node"
+            );
         }
     }
 
     fn visible(&self, visible: &Visible) {
         self.events.deliver(visible.op.dot);
+        self.waiters.changed(&visible.op.entries);
         if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
             sink.deliver(messages);
         }

@@ -110,10 +110,11 @@ pub fn start(
         orders: order_senders,
         sink: sink.clone(),
         events: events.clone(),
+        waiters: Arc::default(),
         view: view_sender,
         waiting: InProgress::default(),
     };
-    let catch_up = owner.catch_up.subscribe();
+    let (catch_up, waiters) = (owner.catch_up.subscribe(), owner.waiters.clone());
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let shared = HandleShared {
         members,
@@ -131,6 +132,7 @@ pub fn start(
         peers,
         sink,
         events,
+        waiters,
         started: wall_now(),
         epoch,
         held_protocol: (crate::types::MinProtocol::V1 as u32).into(),

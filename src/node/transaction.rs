@@ -37,6 +37,11 @@ impl KeyReader<'_> {
         }
     }
 
+    /// Returns the [id](StagedState::op_id) of a transaction's op. Other readers make no op.
+    pub fn op_id(&self) -> Option<u64> {
+        self.staged.map(StagedState::op_id)
+    }
+
     /// Iterates over the keys that may differ from the snapshot.
     pub fn staged_keys(&self) -> impl Iterator<Item = &Key> {
         self.staged.into_iter().flat_map(StagedState::keys)

@@ -26,6 +26,8 @@ use crate::types::{KeyStates, Keyspace, KeyspaceLimits};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);
+/// How many elements a batch may walk over on a thread that serves other connections.
+const SHARED_THREAD_STEPS: u64 = 4_096;
 /// Short batches never read the clock, unless they have scripts.
 const STEPS_PER_CLOCK_READING: usize = 8;
 
@@ -35,6 +37,8 @@ pub(super) struct CommandBatch {
     pub(super) range: Range<usize>,
     pub(super) session: ClientSession,
     pub(super) reply_memory: ReplyMemory,
+    /// Whether an earlier run has shown that the batch reads for long.
+    pub(super) is_long: bool,
 }
 
 pub(super) struct BatchOutcome {
@@ -82,9 +86,11 @@ impl CommandBatch {
             Box::pin(self.submit_with_scripts(server, op_bytes, trace)).await
         } else if self.session.is_authenticated && writes(steps) {
             self.write(server, op_bytes, trace, ScriptTurn::default()).await
-        } else if self.session.is_authenticated && scans() {
+        } else if self.session.is_authenticated && (self.is_long || scans()) {
             let _turn = server.scans.acquire().await;
-            spawn_blocking(|| self.read(&ScriptTurn::default())).await.unwrap_or_else(|_| Err(bug()))
+            spawn_blocking(|| Self { is_long: true, ..self }.read(&ScriptTurn::default()))
+                .await
+                .unwrap_or_else(|_| Err(bug()))
         } else {
             self.read(&ScriptTurn::default())
         }
@@ -126,10 +132,13 @@ impl CommandBatch {
         records: &dyn KeyStates,
         turn: &ScriptTurn,
     ) -> Result<(BatchOutcome, Write)> {
-        let Self { server, steps, range, session, reply_memory: memory } = self;
+        let Self { server, steps, range, session, reply_memory: memory, is_long } = self;
+        let is_shared_thread = !is_long && reader.op_id().is_none() && !has_scripts(&steps[range.clone()]);
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
-        let (keys, replies) = (Keyspace::new(records, limits, reader.now), ReplyBuffer::new(answer_bytes));
+        let keys = Keyspace::new(records, limits, reader.now).for_op(reader.op_id().unwrap_or(0));
+        let keys = if is_shared_thread { keys.with_steps(SHARED_THREAD_STEPS) } else { keys };
+        let replies = ReplyBuffer::new(answer_bytes);
         let stats = BatchStats::new(&server.stats);
         let mut runner =
             StepRunner { server: &server, session, keys, reader, replies, memory, stats, turn, finished: 0 };
@@ -181,7 +190,7 @@ impl StepRunner<'_> {
                 }
                 Step::Fail(error) => self.replies.push_error(error),
             }
-            if self.session.flushed_through.is_some() {
+            if self.session.unfinished.is_some() {
                 break;
             }
             self.finished += 1;
@@ -216,7 +225,7 @@ impl StepRunner<'_> {
             spec.call(&mut Call { name, args, session, keys, reader, server, transaction, turn, script_deadline });
         stats.end(spec, keys);
         match result {
-            Ok(_) if session.flushed_through.is_some() => {}
+            Ok(_) if session.unfinished.is_some() => {}
             Ok(reply) => {
                 // A reply needs its room before its values are copied.
                 let bytes = reply.estimated_bytes().min(server.options.limits.answer_bytes);

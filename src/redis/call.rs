@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::ServerState;
+use super::commands::BlockedPop;
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, Shortage, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
@@ -16,7 +17,7 @@ use crate::causality::Dot;
 use crate::node::KeyReader;
 use crate::security::auth::{Grant, Scope};
 use crate::types::key_name::{DATABASES, stored_key};
-use crate::types::{Key, KeyVersion, Keyspace};
+use crate::types::{Key, KeyVersion, Keyspace, Span};
 
 /// How long `EXEC` may keep all other writes waiting.
 const MAX_TRANSACTION: Duration = Duration::from_secs(5);
@@ -38,8 +39,17 @@ pub(super) struct ClientSession {
     pub(super) last_write: Option<Dot>,
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
-    /// Set while a flush takes several ops: the last key that it has passed.
-    pub(super) flushed_through: Option<Key>,
+    pub(super) unfinished: Option<Unfinished>,
+}
+
+/// The state of a command that has no reply yet. Its batch ends with it, and the next batch calls it again.
+#[derive(Clone)]
+pub(super) enum Unfinished {
+    /// A flush that takes several ops; with the last key that it has passed.
+    Flush(Key),
+    /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
+    Removal(Arc<[Span]>, u64),
+    Pop(Arc<BlockedPop>),
 }
 
 /// What a library says about itself.
@@ -102,6 +112,17 @@ impl<'a> Call<'a, '_> {
         number.ok_or_else(|| format!("value is out of range, value must between {min} and {max}").into())
     }
 
+    /// Takes a whole number that is at least `least`. Every other argument has this `problem`.
+    pub(super) fn at_least(&mut self, least: u64, problem: &'static str) -> Result<u64> {
+        let number = integer(self.bytes()?).and_then(|number| u64::try_from(number).ok());
+        number.filter(|number| *number >= least).ok_or(error(problem))
+    }
+
+    /// Takes the optional count of a pop.
+    pub(super) fn pop_count(&mut self) -> Result<Option<u64>> {
+        (self.args.len() > 0).then(|| self.at_least(0, "value is out of range, must be positive")).transpose()
+    }
+
     /// Takes an option or a subcommand, in lower case.
     pub(super) fn option(&mut self) -> Option<String> {
         self.args.next().map(|word| shown(word).to_ascii_lowercase())
@@ -122,8 +143,13 @@ impl<'a> Call<'a, '_> {
 
     /// Takes all remaining arguments as keys.
     pub(super) fn all_keys(&mut self) -> Result<Vec<Cow<'a, str>>> {
-        self.check_key_count(self.args.len())?;
-        (0..self.args.len()).map(|_| self.key()).collect()
+        self.next_keys(self.args.len() as u64)
+    }
+
+    pub(super) fn next_keys(&mut self, count: u64) -> Result<Vec<Cow<'a, str>>> {
+        let count = usize::try_from(count).ok().filter(|count| *count <= self.args.len()).ok_or(SYNTAX)?;
+        self.check_key_count(count)?;
+        (0..count).map(|_| self.key()).collect()
     }
 
     /// Returns the remaining arguments in pairs.

@@ -9,21 +9,21 @@ use std::time::Duration;
 use futures_util::future::maybe_done;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::ServerState;
 use super::batch::{self, BatchOutcome, CommandBatch};
-use super::call::ClientSession;
+use super::call::{ClientSession, Unfinished};
 use super::clients::ClientEntry;
-use super::commands::{Flag, wait_for_peers};
+use super::commands::{BlockedPop, Flag, wait_for_peers};
 use super::error::{CommandError, Reach, Result, Shortage, coded, error};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory, ReplyMemory};
 use super::pipeline::{Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
-use super::reply::ReplyBuffer;
+use super::reply::{Reply, ReplyBuffer};
 use super::socket::Socket;
 use super::telemetry::BatchTelemetry;
-use super::{RedisOptions, ServerState};
 use crate::replica::TraceContext;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
@@ -33,6 +33,15 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const CLOSING_PATIENCE: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
+
+/// Why a blocked pop stops waiting.
+enum Wakeup {
+    /// An element may be there.
+    Turn,
+    Timeout,
+    /// The client has gone or lost its token, or the node closes the connection.
+    End,
+}
 
 pub(super) struct RedisConnection<'a, S> {
     server: &'a Arc<ServerState>,
@@ -91,8 +100,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             return Ok(vec![self.pipeline.end(error("the client took too long for AUTH or for a command"))]);
         }
         self.until_room_for_commands().await?;
-        let RedisOptions { clients, bodies, .. } = &self.server.options;
-        let has_lost_token = self.session.grant.as_ref().is_some_and(|grant| !clients.stands(grant));
+        let (bodies, has_lost_token) = (&self.server.options.bodies, self.has_lost_token());
         if has_lost_token && self.writes != PipelineWrites::Ran {
             // Libraries authenticate only when they connect.
             return Ok(vec![self.pipeline.end(coded("NOAUTH", LOST_TOKEN))]);
@@ -154,7 +162,24 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             if let Some(subscriber) = &self.subscriber {
                 Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
             }
-            self.socket.until_room_for_replies().await?;
+            if let Some(Unfinished::Pop(pop)) = self.session.unfinished.clone() {
+                match Box::pin(self.wait_for_turn(&pop, closing.as_mut())).await? {
+                    Wakeup::Turn => {}
+                    Wakeup::Timeout => {
+                        self.time_out(&steps[next..=next]);
+                        next += 1;
+                        continue;
+                    }
+                    // Like Redis, the node neither answers nor runs the later commands. Libraries then connect again.
+                    Wakeup::End => {
+                        pop.waiter.leave();
+                        self.pipeline.has_ended = true;
+                        return Ok(());
+                    }
+                }
+            } else {
+                self.socket.until_room_for_replies().await?;
+            }
             if !self.wait_before(&steps[next], closing.as_mut()).await? {
                 self.refuse(&steps[next..=next], error("the node closes this connection, and has stopped waiting"));
                 next += 1;
@@ -200,6 +225,41 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         goes_on
     }
 
+    async fn wait_for_turn(
+        &mut self,
+        pop: &BlockedPop,
+        closing: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Wakeup> {
+        self.client.activity().is_blocked = true;
+        let until_gone = async {
+            if let Some(subscriber) = &self.subscriber {
+                subscriber.send_until_input(&mut self.socket, &self.session).await?;
+            }
+            self.socket.until(|socket| socket.has_ended).await
+        };
+        // The socket comes first, so that a client that has gone takes no element.
+        let wakeup = tokio::select! {
+            biased;
+            gone = until_gone => gone.map(|()| Wakeup::End),
+            () = closing => Ok(Wakeup::End),
+            () = sleep_until(pop.deadline) => Ok(Wakeup::Timeout),
+            () = pop.waiter.woken() => Ok(Wakeup::Turn),
+        };
+        self.client.activity().is_blocked = false;
+        if self.has_lost_token() { Ok(Wakeup::End) } else { wakeup }
+    }
+
+    fn time_out(&mut self, step: &[Step]) {
+        let mut replies = ReplyBuffer::new(usize::MAX);
+        replies.push(&Reply::NullArray, self.session.resp).expect("the buffer has no limit");
+        self.session.unfinished = None;
+        self.send(step, replies);
+    }
+
+    fn has_lost_token(&self) -> bool {
+        self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
+    }
+
     /// Returns how many of the steps are finished.
     async fn run_batch(&mut self, steps: &Arc<Vec<Step>>, range: Range<usize>) -> io::Result<Result<usize>> {
         let own = &steps[range.clone()];
@@ -242,13 +302,18 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         if batch::writes(&steps[range.clone()]) {
             self.server.broker.until_room().await;
         }
-        let (mut reply_memory, mut op_bytes) = (ReplyMemory::default(), 0);
+        let (mut reply_memory, mut op_bytes, mut is_long) = (ReplyMemory::default(), 0, false);
         loop {
             let (server, session) = (self.server.clone(), self.session.clone());
-            let batch = CommandBatch { server, steps: steps.clone(), range: range.clone(), session, reply_memory };
+            let batch =
+                CommandBatch { server, steps: steps.clone(), range: range.clone(), session, reply_memory, is_long };
             reply_memory = match batch.submit(self.server, op_bytes, trace).await {
                 Err(CommandError { reach: Reach::Shortage(Shortage::Admission(bytes)), .. }) => {
                     op_bytes = bytes;
+                    ReplyMemory::default()
+                }
+                Err(CommandError { reach: Reach::Shortage(Shortage::Thread), .. }) => {
+                    is_long = true;
                     ReplyMemory::default()
                 }
                 Err(CommandError { reach: Reach::Shortage(Shortage::Replies(bytes)), .. }) => {
@@ -267,7 +332,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             replies.push_error(&error);
             self.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
-        self.session.flushed_through = None;
+        self.session.unfinished = None;
         self.send(steps, replies);
     }
 

@@ -38,6 +38,8 @@ pub(super) enum Shortage {
     Replies(usize),
     /// A script needs a long turn.
     Time,
+    /// A read walks over so many elements that it needs a thread of its own.
+    Thread,
 }
 
 pub(super) const SYNTAX: CommandError = error("syntax error");
@@ -98,11 +100,15 @@ impl From<KeyspaceError> for CommandError {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
+            KeyspaceError::LongWalk => Shortage::Thread.into(),
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),
                 Limit::OpKeys => over_limit(most, "keys in one write", "CAUSEWAY_MAX_ENTRIES"),
                 Limit::OpBytes => over_limit(most, "bytes in one write", "CAUSEWAY_MAX_REQUEST_BYTES"),
+                Limit::PositionBytes => {
+                    refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
+                }
             },
         }
     }

@@ -7,6 +7,40 @@ pub(super) use crate::types::whole_number as integer;
 const PLACES: usize = 17;
 const ONE: u128 = 10_u128.pow(PLACES as u32);
 
+/// Returns a number as C's `%.17g` prints it.
+pub(super) fn double_text(number: f64) -> String {
+    const DIGITS: i32 = 17;
+    if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) {
+        return itoa::Buffer::new().format(number as i64).into();
+    }
+    let scientific = format!("{number:.0$e}", DIGITS as usize - 1);
+    let Some((mantissa, Ok(exponent))) = scientific.split_once('e').map(|(left, right)| (left, right.parse::<i32>()))
+    else {
+        return scientific.to_lowercase();
+    };
+    let trimmed = |text: &str| {
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
+    };
+    if (-4..DIGITS).contains(&exponent) {
+        trimmed(&format!("{number:.0$}", (DIGITS - 1 - exponent) as usize))
+    } else {
+        format!("{}e{exponent:+03}", trimmed(mantissa))
+    }
+}
+
+/// Parses a number as C's `strtod` does, except in hexadecimal. NaN is no number.
+pub(super) fn lenient_double(bytes: &[u8]) -> Option<f64> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    if text.is_empty() { Some(0.0) } else { text.trim_ascii_start().parse().ok().filter(|it: &f64| !it.is_nan()) }
+}
+
+/// Like [`lenient_double`], but refuses blanks, and digits that round to infinity or to 0.
+pub(super) fn double(bytes: &[u8]) -> Option<f64> {
+    let number = lenient_double(bytes).filter(|_| bytes.first().is_some_and(|first| !first.is_ascii_whitespace()))?;
+    let has_digits = || bytes.iter().take_while(|it| !b"eE".contains(it)).any(|it| (b'1'..=b'9').contains(it));
+    Some(number).filter(|number| (number.is_finite() && *number != 0.0) || !has_digits())
+}
+
 /// An operand of `INCRBYFLOAT`. Redis computes with 80 bits and rounds, so 0.1 + 0.2 is 0.3 there. `f64` would give
 /// 0.30000000000000004, so numbers below 10²¹ are added as decimals.
 #[derive(Clone, Copy)]

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::error::{CommandError, Result, refusal};
-use crate::types::ShownValue;
+use super::numbers::double_text;
+use crate::types::{Score, ShownValue};
 
 pub(super) const OK: Reply = Reply::Status("OK");
 
@@ -18,6 +19,7 @@ pub(super) enum Resp {
 pub(super) enum Reply {
     Status(&'static str),
     Integer(i64),
+    Double(f64),
     Bulk(Arc<[u8]>),
     /// Text for people.
     Verbatim(String),
@@ -43,6 +45,7 @@ impl Reply {
     pub(super) fn estimated_bytes(&self) -> usize {
         const FRAMING_BYTES: usize = 13;
         let content = match self {
+            Self::Double(_) => "-2.2250738585072014e-308".len(),
             Self::Bulk(bytes) => bytes.len(),
             Self::Verbatim(text) => text.len(),
             Self::Encoded(encoded) => encoded.bytes.len(),
@@ -63,6 +66,12 @@ impl From<i64> for Reply {
 impl From<usize> for Reply {
     fn from(count: usize) -> Self {
         Self::Integer(count as i64)
+    }
+}
+
+impl From<Score> for Reply {
+    fn from(score: Score) -> Self {
+        Self::Double(score.get())
     }
 }
 
@@ -129,6 +138,8 @@ impl ReplyBuffer {
         match (reply, resp) {
             (Reply::Status(text), _) => self.line(b'+', text.as_bytes()),
             (Reply::Integer(number), _) => self.number(b':', *number),
+            (Reply::Double(number), Resp::Two) => self.string(b'$', double_text(*number).as_bytes()),
+            (Reply::Double(number), Resp::Three) => self.line(b',', double_text(*number).as_bytes()),
             (Reply::Bulk(bytes), _) => self.string(b'$', bytes),
             (Reply::Verbatim(text), Resp::Two) => self.string(b'$', text.as_bytes()),
             (Reply::Verbatim(text), Resp::Three) => self.string(b'=', format!("txt:{text}").as_bytes()),

@@ -12,7 +12,7 @@ use super::{FormatError, ancestry, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
-use crate::types::{ElementEntry, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
+use crate::types::{Cause, ElementEntry, End, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
@@ -106,16 +106,36 @@ impl<'b, C> Decode<'b, C> for Entry {
     }
 }
 
+/// In the order of their numbers.
+const CAUSES: [Cause; 5] =
+    [Cause::Push(End::First), Cause::Push(End::Last), Cause::Pop(End::First), Cause::Pop(End::Last), Cause::Trim];
+
+/// Without a cause, the array has four items.
+#[derive(Decode)]
+struct ElementDto<'a>(
+    #[n(0)] Name,
+    #[n(1)] Option<Value>,
+    #[b(2)] List<'a, Dot>,
+    #[n(3)] Option<Meta>,
+    #[n(4)] Option<usize>,
+);
+
 impl<C> Encode<C> for ElementEntry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        (&self.name, &self.value, &self.replaces, self.meta.as_deref()).encode(to, context)
+        let Self { name, value, replaces, meta, cause } = self;
+        match CAUSES.iter().position(|known| Some(*known) == *cause) {
+            None => (name, value, replaces, meta.as_deref()).encode(to, context),
+            Some(cause) => (name, value, replaces, meta.as_deref(), cause).encode(to, context),
+        }
     }
 }
 
 impl<'b, C> Decode<'b, C> for ElementEntry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let (name, value, replaces, meta): (Name, _, List<'_, Dot>, Option<Meta>) = from.decode_with(context)?;
-        Ok(Self { name, value, replaces: replaces.into_vec(), meta: meta.map(Into::into) })
+        let ElementDto(name, value, replaces, meta, cause) = from.decode_with(context)?;
+        let known = |number: usize| CAUSES.get(number).copied().ok_or(decode::Error::message("a cause is unknown"));
+        let cause = cause.map(known).transpose()?;
+        Ok(Self { name, value, replaces: replaces.into_vec(), meta: meta.map(Into::into), cause })
     }
 }
 

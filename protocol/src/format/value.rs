@@ -9,7 +9,7 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::{ByteString, CollectionType, DataType, Expiry, Field, Map, Meta, Name, Part, Reset, Value};
+use crate::types::{ByteString, CollectionType, DataType, Expiry, Field, Map, Meta, Name, Part, Reset, Score, Value};
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
 const BINARY: u8 = 0;
@@ -25,6 +25,8 @@ const RENEWAL: u8 = 5;
 const MEMBER: u8 = 6;
 const TOMBSTONE: u8 = 7;
 const CLEARING: u8 = 8;
+/// The bytes are those of [`Score::to_bytes`].
+const SCORE: u8 = 9;
 
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
@@ -44,6 +46,7 @@ impl<C> Encode<C> for Value {
             Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
             Self::Renewal(_) => (RENEWAL, &[]),
             Self::Member => (MEMBER, &[]),
+            Self::Score(score) => (SCORE, &score.to_bytes()),
             Self::Tombstone => (TOMBSTONE, &[]),
             Self::Clearing => (CLEARING, &[]),
             Self::NotLoaded => return Err(encode::Error::message("a value was not loaded")),
@@ -74,6 +77,9 @@ impl<'b, C> Decode<'b, C> for Value {
             (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Self::Renewal(DataType::Collection(kind))),
             (RENEWAL, []) => Ok(Self::Renewal(DataType::Counter)),
             (MEMBER, []) => Ok(Self::Member),
+            (SCORE, bytes) => {
+                Score::from_bytes(bytes).map(Self::Score).ok_or_else(|| decode::Error::message("a score is invalid"))
+            }
             (TOMBSTONE, []) => Ok(Self::Tombstone),
             (CLEARING, []) => Ok(Self::Clearing),
             (unknown, _) => Err(decode::Error::unknown_variant(unknown.into())),
@@ -100,7 +106,8 @@ impl<C> Encode<C> for Name {
 
 impl<'b, C> Decode<'b, C> for Name {
     fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
-        Self::from_bytes(from.bytes()?).ok_or_else(|| decode::Error::message("the address of an element is invalid"))
+        let name = Self::from_bytes(from.bytes()?).filter(|name| !name.is_by_score());
+        name.ok_or_else(|| decode::Error::message("the address of an element is invalid"))
     }
 }
 

@@ -126,6 +126,8 @@ pub enum Effect {
     /// A node that is not configured here, but of the same cluster, pushed for the first time since the start. The push was
     /// accepted.
     UnknownMember { node: NodeId },
+    /// A peer has popped an element that this node had popped too. Reported once for each key.
+    DoublePop { key: Key },
 }
 
 /// A client's write, already checked for sizes: at least one entry or message, and no key is empty or appears twice.
@@ -298,7 +300,7 @@ pub struct KeyUpdate {
     pub before: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// The records of the entry's elements after the op, in its order.
+    /// The records of the entry's elements after the op, in its order; then the changed records of the score index.
     pub elements: Vec<(Name, Siblings)>,
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
@@ -459,6 +461,8 @@ pub struct View {
     pub expired_keys: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
+    /// How many elements both this node and a peer have popped.
+    pub double_pops: u64,
 }
 
 impl View {

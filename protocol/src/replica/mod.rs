@@ -85,6 +85,7 @@
 mod cluster_clock;
 mod delivery;
 mod dot_cache;
+mod double_pops;
 mod duplicate_ids;
 mod effect;
 mod idempotency;
@@ -129,6 +130,7 @@ pub use crate::types::{KeyStates, Unreadable};
 use cluster_clock::ClusterClock;
 use delivery::DeliveryBuffer;
 use dot_cache::DotCache;
+use double_pops::DoublePops;
 use duplicate_ids::DuplicateIds;
 use idempotency::IdempotencyCache;
 use link::Link;
@@ -255,6 +257,7 @@ pub struct Replica {
     received_pushes: u64,
     expired_keys: u64,
     late_messages: u64,
+    pops: DoublePops,
 }
 
 impl Replica {
@@ -298,6 +301,7 @@ impl Replica {
             received_pushes: 0,
             expired_keys: 0,
             late_messages: 0,
+            pops: DoublePops::default(),
             options,
         }
     }
@@ -394,6 +398,7 @@ impl Replica {
             horizon: self.horizon(),
             expired_keys: self.expired_keys,
             late_messages: self.late_messages,
+            double_pops: self.pops.count,
         }
     }
 

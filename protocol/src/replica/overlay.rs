@@ -1,7 +1,9 @@
 //! The overlay: the records that staged ops wrote. They take precedence over the store until these ops are durable.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
+use std::iter;
 
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
@@ -20,6 +22,9 @@ struct StagedKey {
     position: u64,
     siblings: Siblings,
     elements: BTreeMap<Name, (u64, Siblings)>,
+    /// The ends of a list or a score index that were read: the whole range, and a name before which it has no record. So a
+    /// pop does not walk over the staged pops before it, and a push does not read the store.
+    ends: RefCell<Vec<(NameRange, Name)>>,
 }
 
 /// Hashes with bits that clients don't know, so that they can't choose colliding keys.
@@ -45,6 +50,13 @@ impl Overlay {
     pub(super) fn insert(&mut self, position: u64, key: Key, siblings: Siblings, elements: &[(Name, Siblings)]) {
         let staged = self.0.entry(key).or_default();
         (staged.position, staged.siblings) = (position, siblings);
+        for (range, first) in staged.ends.get_mut() {
+            for (name, _) in elements.iter().filter(|(name, record)| !record.is_empty() && range.contains(name)) {
+                if range.is_before(name, first) {
+                    *first = name.clone();
+                }
+            }
+        }
         staged.elements.extend(elements.iter().map(|(name, record)| (name.clone(), (position, record.clone()))));
     }
 
@@ -81,6 +93,11 @@ pub struct StagedState<'a> {
 }
 
 impl<'a> StagedState<'a> {
+    /// Returns a number that only the next op has. Its dot would not do: an op that opens an incarnation has none yet.
+    pub fn op_id(self) -> u64 {
+        self.overlay.0.hasher().hash_one(self.position)
+    }
+
     /// Returns all records. `stored` has them as of the last commit.
     pub fn over(self, stored: &'a dyn KeyStates) -> StagedRecords<'a> {
         self.overlay.over(stored)
@@ -127,8 +144,28 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        let Some((key, staged)) = self.overlay.0.get_key_value(key) else { return self.stored.elements(key, range) };
+        if !range.is_from_an_end() {
+            return self.joined(key, staged, range);
+        }
+        let known = staged.ends.borrow().iter().find(|(other, _)| other == range).map(|(_, first)| first.clone());
+        let (records, rest) = (*self, known.iter().cloned().fold(range.clone(), NameRange::after));
+        let first = known.map(|name| self.element(key, &name).map(|record| (name, record)));
+        let first = first.filter(|first| !first.as_ref().is_ok_and(|(_, record)| record.is_empty()));
+        let rest = iter::once_with(move || records.joined(key, staged, &rest)).flatten();
+        let mut all = first.into_iter().chain(rest).peekable();
+        if let Some(Ok((first, _))) = all.peek() {
+            let mut ends = staged.ends.borrow_mut();
+            ends.retain(|(other, _)| other != range);
+            ends.push((range.clone(), first.clone()));
+        }
+        Box::new(all)
+    }
+}
+
+impl<'a> StagedRecords<'a> {
+    fn joined(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> ElementRecords<'a> {
         let stored = self.stored.elements(key, range);
-        let Some(staged) = self.overlay.0.get(key) else { return stored };
         let staged = range.select(&staged.elements).map(|(name, (_, record))| (name.clone(), record.clone()));
         Box::new(join(stored, staged, range.is_reverse).filter_map(|joined| match joined {
             Ok((name, stored, staged)) => staged.or(stored).filter(|it| !it.is_empty()).map(|it| Ok((name, it))),

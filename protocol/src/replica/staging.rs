@@ -13,7 +13,7 @@ use super::op::Op;
 use super::overlay::StagedState;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot, NodeId, WallMs};
-use crate::types::{Entry, KeySummary, MinProtocol, Siblings};
+use crate::types::{Entry, KeySummary, MinProtocol, Siblings, score_index_changes};
 
 /// A key without its values: enough for an op that replaces all of its siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -137,9 +137,13 @@ impl Replica {
             self.changed.insert(op.dot.origin, op.dot.counter);
         }
         let mut states = Vec::with_capacity(keys.len());
-        for (entry, KeyBefore { summary: before, mut siblings, mut elements }) in op.entries.iter().zip(keys) {
-            siblings.apply_entry(op.dot, op.hlc, self.position, entry, &mut elements);
-            let elements: Vec<_> = entry.elements.iter().map(|element| element.name.clone()).zip(elements).collect();
+        for (entry, KeyBefore { summary: before, mut siblings, elements: old }) in op.entries.iter().zip(keys) {
+            effects.extend(self.pops.note(entry, &old, matches!(source, OpSource::Client(..))));
+            let mut new = old.clone();
+            siblings.apply_entry(op.dot, op.hlc, self.position, entry, &mut new);
+            let mut elements: Vec<_> = entry.elements.iter().map(|element| element.name.clone()).zip(new).collect();
+            let index = elements.iter().zip(&old).flat_map(|((name, new), old)| score_index_changes(name, old, new));
+            elements.extend(Vec::from_iter(index));
             self.staged_totals.remove(before.values);
             self.staged_totals.add(siblings.value_count());
             self.dot_cache.replace(&entry.key, &siblings);

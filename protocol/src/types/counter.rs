@@ -19,7 +19,8 @@ use crate::causality::{Dot, Hlc};
 pub struct Part {
     /// The counter of the op that began this part's *run*. The origin begins a new run after its part was removed.
     pub run: u64,
-    /// The sum of what the origin added in this run.
+    /// The sum of what the origin added in this run. A [score](super::collection::sorted_set) keeps other numbers in this
+    /// field and in `base`.
     pub total: i128,
     /// The base that the run's first op wrote, with that op's clock reading. An op writes one sibling for a key, so the
     /// part carries the base. It counts until a reset undoes any of the run.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::address::Name;
+use super::address::{End, Name};
 use super::expiry::Expiry;
 use super::meta::Meta;
 use super::value::{CollectionType, MinProtocol, Value};
@@ -39,6 +39,22 @@ pub struct ElementEntry {
     pub value: Option<Value>,
     pub replaces: Vec<Dot>,
     pub meta: Option<Arc<Meta>>,
+    pub cause: Option<Cause>,
+}
+
+/// The kind of command that changed an element, where its effect does not tell. It names keyspace notifications, and lets
+/// a node notice double pops. Applying an entry does not depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Push(End),
+    Pop(End),
+    Trim,
+}
+
+impl ElementEntry {
+    pub fn is_pop(&self) -> bool {
+        matches!(self.cause, Some(Cause::Pop(_)))
+    }
 }
 
 impl Entry {

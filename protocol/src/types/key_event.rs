@@ -3,8 +3,9 @@
 
 use std::cmp::Ordering;
 
+use super::address::End;
 use super::collection::Collection;
-use super::entry::Entry;
+use super::entry::{Cause, ElementEntry, Entry};
 use super::expiry::Expiry;
 use super::key_state::{Port, newest_value};
 use super::records::{KeyStates, Unreadable};
@@ -34,8 +35,30 @@ impl KeyEvent {
         let (class, names) = match kind {
             CollectionType::Hash => (b'h', ["hset", "hdel"]),
             CollectionType::Set => (b's', ["sadd", "srem"]),
+            CollectionType::SortedSet => (b'z', ["zadd", "zrem"]),
+            CollectionType::List => (b'l', ["rpush", "lrem"]),
         };
         names.map(|name| Self { class, name })
+    }
+
+    /// Returns the event for an element of a list or a sorted set.
+    fn of_ordered(element: &ElementEntry) -> Self {
+        let kind = element.name.kind();
+        let [written, removed] = Self::of_elements(kind);
+        let name = match (kind, element.cause, &element.value) {
+            (_, Some(Cause::Push(End::First)), _) => "lpush",
+            (CollectionType::List, Some(Cause::Pop(End::First)), _) => "lpop",
+            (CollectionType::List, Some(Cause::Pop(End::Last)), _) => "rpop",
+            (CollectionType::List, Some(Cause::Trim), _) => "ltrim",
+            (_, Some(Cause::Pop(End::First)), _) => "zpopmin",
+            (_, Some(Cause::Pop(End::Last)), _) => "zpopmax",
+            (_, _, None | Some(Value::Tombstone | Value::Clearing)) => removed.name,
+            (_, _, Some(Value::Part(_))) => "zincr",
+            (CollectionType::List, None, _) if element.replaces.is_empty() => "linsert",
+            (CollectionType::List, None, _) => "lset",
+            _ => written.name,
+        };
+        Self { name, ..written }
     }
 }
 
@@ -109,7 +132,10 @@ impl KeyTransition<'_> {
                 None => events.extend(differs(&|old| old.newest == after.newest).then_some(KeyEvent::SET)),
                 Some(ShownValue::Collection(new)) => {
                     let old = before.as_ref().and_then(ShownKey::collection).filter(|old| old.kind == new.kind);
-                    events.extend(self.element_events(is_shown, old, new));
+                    match new.kind.is_ordered() && is_shown {
+                        true => events.extend(self.ordered_events(old.is_some(), new.kind)),
+                        false => events.extend(self.element_events(is_shown, old, new)),
+                    }
                 }
                 Some(_) => events.extend(differs(&|old| old.combined == after.combined).then_some(KeyEvent::INCRBY)),
             }
@@ -123,6 +149,20 @@ impl KeyTransition<'_> {
             _ => {}
         }
         Ok(events)
+    }
+
+    /// Returns one event for each kind of change in an entry that wrote a head. Writes come first, as when a list is capped.
+    fn ordered_events(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
+        let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
+        let (removed, written): (Vec<_>, Vec<_>) =
+            elements.partition(|it| matches!(it.value, None | Some(Value::Tombstone | Value::Clearing)));
+        let mut events = Vec::new();
+        for event in written.into_iter().chain(removed.into_iter().filter(|_| had_elements)).map(KeyEvent::of_ordered) {
+            if !events.contains(&event) {
+                events.push(event);
+            }
+        }
+        events
     }
 
     /// `is_shown` tells whether the entry wrote a head of `new`. If not, it is a delete, a cleanup, or a write that has lost.

@@ -231,7 +231,17 @@ impl Siblings {
         if self.is_loaded() {
             return self;
         }
-        let blank = |it: &Sibling| if it.value.is_loaded() { it.clone() } else { it.with("".into(), it.expiry) };
+        self.blank_where(|value| !value.is_loaded())
+    }
+
+    /// Puts empty strings in place of the long ones.
+    pub(super) fn without_long_strings(self) -> Self {
+        let is_long = |value: &Value| value.is_string() && value.size() > size_of::<Sibling>();
+        if self.iter().any(|it| is_long(&it.value)) { self.blank_where(is_long) } else { self }
+    }
+
+    fn blank_where(&self, is_blanked: impl Fn(&Value) -> bool) -> Self {
+        let blank = |it: &Sibling| if is_blanked(&it.value) { it.with("".into(), it.expiry) } else { it.clone() };
         self.with(self.iter().map(blank).collect())
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::change::{Change, Life};
 use super::collection::draft::ElementChanges;
+use super::collection::list::MAX_POSITION_BYTES;
 use super::counter::{Add, Restart};
 use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
@@ -33,6 +34,8 @@ pub enum KeyspaceError {
     /// With the value of the limit.
     OverLimit(Limit, usize),
     Unreadable(String),
+    /// The commands have used up their [steps](Keyspace::with_steps).
+    LongWalk,
 }
 
 impl From<Unreadable> for KeyspaceError {
@@ -47,6 +50,8 @@ pub enum Limit {
     ValueBytes,
     OpKeys,
     OpBytes,
+    /// Of a new element between two others of a list.
+    PositionBytes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,6 +125,10 @@ pub struct Keyspace<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
+    /// Makes the positions of new elements in lists unique.
+    pub(super) op_id: u64,
+    /// How many more elements of lists and sorted sets the commands may walk over.
+    pub(super) steps: Cell<u64>,
     drafts: BTreeMap<Key, Draft>,
     messages: Vec<Message>,
     /// The size of the op that the drafts and the messages will become.
@@ -133,7 +142,18 @@ impl<'a> Keyspace<'a> {
     /// `records` returns keys with all their values. `now` is cluster time.
     pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
         let (drafts, messages) = Default::default();
-        Self { records, limits, now, drafts, messages, bytes: 0, deleted_records: 0, lookups: Cell::default() }
+        let (lookups, steps) = (Cell::default(), Cell::new(u64::MAX));
+        Self { records, limits, now, op_id: 0, steps, drafts, messages, bytes: 0, deleted_records: 0, lookups }
+    }
+
+    /// Names the [op](crate::replica::StagedState::op_id) that the changes will become. Writes to lists need that.
+    pub fn for_op(self, op_id: u64) -> Self {
+        Self { op_id, ..self }
+    }
+
+    /// Limits the elements of lists and sorted sets that the commands may walk over, for a thread that others wait for.
+    pub fn with_steps(self, steps: u64) -> Self {
+        Self { steps: steps.into(), ..self }
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -285,12 +305,17 @@ impl<'a> Keyspace<'a> {
             Limit::ValueBytes => self.limits.value_bytes,
             Limit::OpKeys => self.limits.op_keys,
             Limit::OpBytes => self.limits.op_bytes,
+            Limit::PositionBytes => MAX_POSITION_BYTES,
         };
         if amount <= most { Ok(()) } else { Err(KeyspaceError::OverLimit(limit, most)) }
     }
 
     pub(super) fn edit_of(&self, key: &str) -> &Edit {
         self.drafts.get(key).map_or(&Edit::Nothing, |draft| &draft.edit)
+    }
+
+    pub(super) fn edit_mut(&mut self, key: &str) -> Option<&mut Edit> {
+        self.drafts.get_mut(key).map(|draft| &mut draft.edit)
     }
 
     /// Takes the edit out of a key's draft. The caller must write the draft again.

@@ -144,7 +144,7 @@ impl<'a> Rewrite<'a> {
     /// Returns the tally of an entry that only removes elements.
     pub(super) fn tally_after(&self) -> Tally {
         let mut tally = self.siblings.tally.clone();
-        for (ElementEntry { name, value, replaces, meta }, before) in self.elements.iter().zip(&self.before) {
+        for (ElementEntry { name, value, replaces, meta, .. }, before) in self.elements.iter().zip(&self.before) {
             let mut after: Vec<_> = before.iter().filter(|it| !replaces.contains(&it.dot)).cloned().collect();
             // The dot does not matter for the class of a record.
             after.extend(value.clone().zip(self.siblings.latest()).map(|(value, any)| Sibling {

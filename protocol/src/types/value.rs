@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::collection::Collection;
+use super::collection::sorted_set::Score;
 use super::counter::Part;
 use super::legacy::Map;
 use super::string::ByteString;
@@ -20,10 +21,27 @@ pub enum DataType {
 pub enum CollectionType {
     Hash = 1,
     Set = 2,
+    SortedSet = 3,
+    List = 4,
 }
 
 impl CollectionType {
-    pub const ALL: [Self; 2] = [Self::Hash, Self::Set];
+    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+
+    /// Returns the name by which Redis knows the type.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Hash => "hash",
+            Self::Set => "set",
+            Self::SortedSet => "zset",
+            Self::List => "list",
+        }
+    }
+
+    /// Whether the elements have an order that clients see, and so two ends.
+    pub fn is_ordered(self) -> bool {
+        matches!(self, Self::SortedSet | Self::List)
+    }
 
     pub(crate) fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
@@ -46,9 +64,9 @@ pub enum MinProtocol {
 /// A value in an op or in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// The value of a key, or of a field of a hash.
+    /// The value of a key, of a field of a hash, or of an element of a list.
     String(ByteString),
-    /// What one origin added to a counter or a field.
+    /// What one origin added to a counter, a field or a score.
     Part(Arc<Part>),
     /// Stands for a collection in the record of its key.
     Head(CollectionType),
@@ -56,6 +74,8 @@ pub enum Value {
     Renewal(DataType),
     /// A member of a set.
     Member,
+    /// A member of a sorted set.
+    Score(Score),
     /// No value. It keeps [resets](super::resets), or a key's record while the key has records of elements.
     Tombstone,
     /// Hides the elements of a type that were written until its own time, so that later ops can remove them.
@@ -105,9 +125,8 @@ impl Value {
         match self {
             Self::String(ByteString::Text(_)) | Self::NotLoaded => MinProtocol::V1,
             Self::String(ByteString::Binary(_)) | Self::OldPart(_) | Self::OldMap(_) => MinProtocol::V3,
-            Self::Part(_) | Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Tombstone | Self::Clearing => {
-                MinProtocol::V4
-            }
+            Self::Part(_) | Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Score(_) => MinProtocol::V4,
+            Self::Tombstone | Self::Clearing => MinProtocol::V4,
         }
     }
 
@@ -135,6 +154,7 @@ impl Value {
             Self::Head(kind) => format!("head {}", *kind as u8),
             Self::Renewal(_) => format!("renewal {}", self.collection_type().map_or(0, |kind| kind as u8)),
             Self::Member => "member".into(),
+            Self::Score(score) => format!("score {}", score.get().to_bits()),
             Self::Tombstone => "tombstone".into(),
             Self::Clearing => "clearing".into(),
             Self::NotLoaded => unreachable!("readers load all values"),
@@ -147,6 +167,7 @@ impl Value {
         match self {
             Self::String(string) => string.as_bytes().len(),
             Self::Part(_) => size_of::<Part>(),
+            Self::Score(score) => size_of_val(score),
             Self::OldPart(part) => size_of_val(part),
             Self::OldMap(map) => map.memory_bytes(),
             Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Tombstone | Self::Clearing | Self::NotLoaded => 0,

@@ -188,7 +188,7 @@ impl FingerprintWalk<'_> {
 
     /// Returns the fingerprint of a key with the records of its elements, hidden ones included.
     fn fingerprint(&self, key: &str, siblings: &Siblings) -> Result<u128, Problem> {
-        let records = (!siblings.tally.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::ALL));
+        let records = (!siblings.tally.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::all()));
         let wanted = records.into_iter().flatten().map(|record| self.check_wanted().and_then(|()| Ok(record?)));
         key_fingerprint(key, siblings, wanted)
     }

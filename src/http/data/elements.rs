@@ -67,8 +67,8 @@ impl ElementView {
     fn new(kind: CollectionType, element: &Element, encoding: Encoding) -> Self {
         let name = encoding.encode_bytes(&element.name);
         let value = match kind {
-            CollectionType::Hash => encoding.encode_bytes(&element.value),
-            CollectionType::Set => Default::default(),
+            CollectionType::Hash | CollectionType::List => encoding.encode_bytes(&element.value),
+            CollectionType::Set | CollectionType::SortedSet => Default::default(),
         };
         Self { name: name.text, name_base64: name.base64, value: value.text, base64: value.base64 }
     }
@@ -139,10 +139,10 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
         _ => None,
     });
     let (collection, expiry) = wanted.ok_or_else(|| {
-        let detail = format!("the key has a value, but no {}", kind.map_or("hash or set", type_name));
+        let detail = format!("the key has a value, but no {}", kind.map_or("hash or set", CollectionType::name));
         Problem::new(Kind::NotACollection, detail).about(&key)
     })?;
-    page.kind = Some(type_name(collection.kind));
+    page.kind = Some(collection.kind.name());
     page.count = collection.len(&key, snapshot.records())?;
     page.expires_at = expiry.end().map(view::time);
 
@@ -158,13 +158,6 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
         last = Some(element.address);
     }
     Ok(view::json_of_state(catching_up, &page, page.context))
-}
-
-fn type_name(kind: CollectionType) -> &'static str {
-    match kind {
-        CollectionType::Hash => "hash",
-        CollectionType::Set => "set",
-    }
 }
 
 fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {

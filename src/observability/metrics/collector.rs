@@ -147,6 +147,7 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         "Messages of peers that came too late to be delivered.",
         view.late_messages,
     );
+    counter("causeway_double_pops_total", "Elements that both this node and a peer have popped.", view.double_pops);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);

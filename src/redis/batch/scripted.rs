@@ -45,7 +45,7 @@ impl CommandBatch {
 
     fn duplicate(&self) -> Self {
         let (server, steps, session) = (self.server.clone(), self.steps.clone(), self.session.clone());
-        Self { server, steps, range: self.range.clone(), session, reply_memory: ReplyMemory::default() }
+        Self { server, steps, range: self.range.clone(), session, reply_memory: ReplyMemory::default(), is_long: false }
     }
 
     /// Scripts that can't write run on a snapshot.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
-use crate::redis::reply::{Reply, check_size};
-use crate::types::{CollectionType, Element, Name, NameRange};
+use crate::redis::numbers::double_text;
+use crate::redis::reply::{Reply, Resp, check_size};
+use crate::types::{CollectionType, Element, KeyspaceError, Name, NameRange};
 
 /// Redis returns a collection up to this size in one step of a scan, and some programs rely on that.
 pub(super) const SMALL_COLLECTION: usize = 128;
@@ -36,17 +37,40 @@ impl ElementList {
         self.elements.push(element);
         Ok(())
     }
+
+    pub(super) fn of(
+        call: &Call,
+        elements: impl Iterator<Item = Result<Element, KeyspaceError>>,
+    ) -> Result<Vec<Element>> {
+        let mut list = Self::new(call);
+        list.elements.reserve(USUAL_ELEMENTS);
+        for element in elements {
+            list.push(element?)?;
+        }
+        Ok(list.elements)
+    }
+}
+
+/// Returns the name of an element, and its value or score.
+pub(super) fn pair(element: Element) -> [Reply; 2] {
+    let is_scored = element.address.kind() == CollectionType::SortedSet;
+    let value = if is_scored { element.score().into() } else { element.value.into() };
+    [element.name.into(), value]
+}
+
+/// Replies with the names of elements, and with their values if these are wanted. RESP3 has them in pairs.
+pub(super) fn listed(elements: Vec<Element>, with_values: bool, resp: Resp) -> Reply {
+    match (with_values, resp) {
+        (false, _) => Reply::array(elements.into_iter().map(|element| element.name)),
+        (true, Resp::Two) => Reply::array(elements.into_iter().flat_map(pair)),
+        (true, Resp::Three) => Reply::array(elements.into_iter().map(pair).map(Reply::array)),
+    }
 }
 
 /// Returns all elements of a collection, unless they are too large for a reply. Without `with_values`, the values are empty.
 pub(super) fn all(call: &Call, key: &str, kind: CollectionType, with_values: bool) -> Result<Vec<Element>> {
-    let mut list = ElementList::new(call);
-    list.elements.reserve(USUAL_ELEMENTS);
-    for element in call.keys.elements(key, kind, &NameRange::of(kind))? {
-        let element = element?;
-        list.push(if with_values { element } else { Element { value: Default::default(), ..element } })?;
-    }
-    Ok(list.elements)
+    let wanted = |element| if with_values { element } else { Element { value: Default::default(), ..element } };
+    ElementList::of(call, call.keys.elements(key, kind, &NameRange::of(kind))?.map(|element| element.map(wanted)))
 }
 
 pub(super) fn count(call: &mut Call, kind: CollectionType) -> Result<Reply> {
@@ -79,7 +103,7 @@ pub(super) fn remove(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     Ok(removed.into())
 }
 
-/// `HSCAN` and `SSCAN`. A pattern that begins with plain text reads only the elements with that prefix.
+/// `HSCAN`, `SSCAN` and `ZSCAN`. A pattern that begins with plain text reads only the elements with that prefix.
 pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     let (key, cursor) = (call.key()?, take_cursor(call)?);
     if call.keys.collection(&key, kind)?.is_none() {
@@ -95,18 +119,22 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     }
     let limits = call.server.options.limits;
     let count = if is_small { SMALL_COLLECTION } else { options.count.min(limits.entries) };
-    let (mut items, mut bytes, mut last, mut cursor) = (Vec::new(), 0, None::<Name>, 0);
+    let (mut found, mut bytes, mut last, mut cursor) = (Vec::new(), 0, None::<Name>, 0);
     for (visited, element) in call.keys.elements(&key, kind, &range)?.enumerate() {
-        let Element { address, name, value } = element?;
+        let element = element?;
         if let Some(last) = last.filter(|_| visited >= count || bytes > limits.answer_bytes / 2) {
             cursor = call.server.cursors.remember(last.as_bytes().into());
             break;
         }
-        (bytes, last) = (bytes + ELEMENT_BYTES + name.len() + value.len(), Some(address));
-        if options.pattern.matches(&name) {
-            items.push(Reply::Bulk(name));
-            items.extend((kind == CollectionType::Hash).then_some(Reply::Bulk(value)));
-        }
+        (bytes, last) =
+            (bytes + ELEMENT_BYTES + element.name.len() + element.value.len(), Some(element.address.clone()));
+        found.extend(options.pattern.matches(&element.name).then_some(element));
     }
-    Ok(Reply::array([cursor.to_string()[..].into(), Reply::Array(items)]))
+    let items = if kind == CollectionType::SortedSet {
+        found.sort_by_key(Element::score);
+        Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
+    } else {
+        listed(found, kind == CollectionType::Hash, Resp::Two)
+    };
+    Ok(Reply::array([cursor.to_string()[..].into(), items]))
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{elements, random};
+use super::elements;
 use crate::redis::call::Call;
-use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, SYNTAX, error};
+use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
 use crate::redis::numbers::{Decimal, integer};
-use crate::redis::reply::{OK, Reply, Resp};
+use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::Hash;
 use crate::types::Element;
 
@@ -42,24 +42,6 @@ pub(super) fn hvals(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {
     Ok(field(call)?.map_or(0, |value| value.len()).into())
-}
-
-pub(super) fn hrandfield(call: &mut Call) -> Result<Reply> {
-    let key = call.key()?;
-    let count = if call.args.len() > 0 { Some(call.integer_between(-i64::MAX, i64::MAX)?) } else { None };
-    let with_values = match (call.option().as_deref(), call.args.len()) {
-        (None, _) => false,
-        (Some("withvalues"), 0) => true,
-        _ => return Err(SYNTAX),
-    };
-    let fields = random::sample(call, &key, Hash, count.unwrap_or(1))?;
-    let mut pairs = fields.into_iter().map(|field| [field.name, field.value]);
-    Ok(match (with_values, call.session.resp) {
-        _ if count.is_none() => pairs.next().map(|[name, _]| name).into(),
-        (false, _) => Reply::array(pairs.map(|[name, _]| name)),
-        (true, Resp::Two) => Reply::array(pairs.flatten()),
-        (true, Resp::Three) => Reply::array(pairs.map(Reply::array)),
-    })
 }
 
 pub(super) fn hset(call: &mut Call) -> Result<Reply> {

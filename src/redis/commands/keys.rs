@@ -3,7 +3,7 @@
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::reply::{OK, Reply};
-use crate::types::{CollectionType, DataType, Outline};
+use crate::types::{DataType, Outline};
 
 const SAME_KEY: CommandError = error("source and destination objects are the same");
 
@@ -25,8 +25,7 @@ pub(super) fn type_of(call: &mut Call) -> Result<Reply> {
 pub(super) fn type_name(outline: Outline) -> &'static str {
     match outline.data_type {
         DataType::String | DataType::Counter => "string",
-        DataType::Collection(CollectionType::Hash) => "hash",
-        DataType::Collection(CollectionType::Set) => "set",
+        DataType::Collection(kind) => kind.name(),
     }
 }
 

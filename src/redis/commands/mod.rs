@@ -1,6 +1,7 @@
 //! The commands: a [`table`] of all, and a file for each group. A command checks its arguments, in the order in which Redis
 //! does, before it changes a key.
 
+mod blocking;
 mod client;
 mod config;
 mod counters;
@@ -9,6 +10,8 @@ mod expiry;
 mod hashes;
 mod info;
 mod keys;
+mod lists;
+mod ordered;
 mod pubsub;
 mod random;
 mod replication;
@@ -17,6 +20,7 @@ mod scripting;
 mod server;
 mod session;
 mod sets;
+mod sorted_sets;
 mod strings;
 mod table;
 mod transactions;
@@ -28,6 +32,7 @@ use super::error::{Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
 use crate::security::auth::Scope;
+pub(super) use blocking::BlockedPop;
 pub(super) use server::REDIS_VERSION;
 pub(super) use table::COMMANDS;
 pub(super) use transactions::wait_for_peers;
@@ -67,6 +72,8 @@ enum Group {
     Expiry,
     Hashes,
     Sets,
+    SortedSets,
+    Lists,
     Scans,
     Transactions,
     Scripts,
@@ -157,8 +164,9 @@ impl CommandSpec {
                 [1, -1, 1]
             }
             "key value [key value ...]" => [1, -1, 2],
-            usage if usage.starts_with("key newkey") => [1, 2, 1],
-            usage if usage.starts_with("key") || usage.starts_with("shardchannel") => [1, 1, 1],
+            "key [key ...] timeout" => [1, -2, 1],
+            usage if usage.starts_with("key newkey") || usage.starts_with("newkey key") => [1, 2, 1],
+            usage if ["key", "newkey", "shardchannel"].iter().any(|word| usage.starts_with(word)) => [1, 1, 1],
             _ => [0, 0, 0],
         }
     }
@@ -166,7 +174,8 @@ impl CommandSpec {
     /// Whether the client has the command's scopes, and may use the keys at its [positions](Self::key_positions).
     pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
         let [first, last, step] = self.key_positions();
-        let is_key = |at: i64| first > 0 && (at - first) % step == 0 && (last < 0 || at <= last);
+        let last = if last < 0 { args.len() as i64 + 1 + last } else { last };
+        let is_key = |at: i64| first > 0 && (at - first) % step == 0 && at <= last;
         let mut keys = (1..).zip(args).filter(|(at, _)| is_key(*at));
         self.access.scopes().iter().all(|scope| call.has(*scope))
             && keys.all(|(_, key)| call.key_in(call.session.database, key).is_ok())
@@ -288,7 +297,8 @@ mod tests {
         let mut table = "| group | commands |\n|---|---|".to_owned();
         for group in COMMANDS.chunk_by(|one, other| one.group == other.group) {
             let names: Vec<_> = group.iter().map(|spec| format!("`{}`", spec.name.to_uppercase())).collect();
-            table += &format!("\n| {:?} | {} |", group[0].group, names.join(", "));
+            let title = format!("{:?}", group[0].group).replace("SortedSets", "Sorted sets");
+            table += &format!("\n| {title} | {} |", names.join(", "));
         }
         let page = include_str!("../../../docs/redis.md");
         let listed = page.split_once("<!-- commands -->").and_then(|(_, rest)| rest.split_once("<!-- /commands -->"));

@@ -6,15 +6,32 @@ use std::ops::Bound;
 
 use itertools::Itertools;
 
-use super::elements::{ElementList, SMALL_COLLECTION};
+use super::elements::{self, ElementList, SMALL_COLLECTION};
 use crate::redis::call::Call;
-use crate::redis::error::{Result, within};
+use crate::redis::error::{Result, SYNTAX, within};
+use crate::redis::reply::Reply;
 use crate::types::{CollectionType, Element, Name, NameRange};
 
 /// A choice ends among so many elements.
 const LEAF_ELEMENTS: usize = 16;
 /// More elements than this are taken in runs of neighbours.
 const MAX_CHOICES: usize = 32;
+
+/// `HRANDFIELD` and `ZRANDMEMBER`. `option` asks for the values.
+pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Result<Reply> {
+    let key = call.key()?;
+    let count = if call.args.len() > 0 { Some(call.integer_between(-i64::MAX, i64::MAX)?) } else { None };
+    let with_values = match call.option() {
+        None => false,
+        Some(word) if word == option && call.args.len() == 0 => true,
+        Some(_) => return Err(SYNTAX),
+    };
+    let mut chosen = sample(call, &key, kind, count.unwrap_or(1))?;
+    Ok(match count {
+        None => chosen.pop().map(|element| element.name).into(),
+        Some(_) => elements::listed(chosen, with_values, call.session.resp),
+    })
+}
 
 /// Returns `count` different elements, or all if there are fewer. A negative count allows repeats.
 pub(super) fn sample(call: &Call, key: &str, kind: CollectionType, count: i64) -> Result<Vec<Element>> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::keys::type_name;
-use crate::redis::call::Call;
+use crate::redis::call::{Call, Unfinished};
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{OK, Reply, check_size};
@@ -188,7 +188,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
         return Err(SYNTAX);
     }
-    let after = call.session.flushed_through.take();
+    let after = if let Some(Unfinished::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     while let Some((key, item)) = walk.next(call)? {
         if item.is_some_and(|item| !matches!(item.data_type, DataType::Collection(_))) {
@@ -197,7 +197,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
             call.keys.delete(&key)?;
         }
         if call.transaction.is_none() && (call.keys.is_full() || walk.read_bytes > MAX_READ_BYTES) {
-            call.session.flushed_through = Some(key);
+            call.session.unfinished = Some(Unfinished::Flush(key));
             break;
         }
     }

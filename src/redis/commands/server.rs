@@ -71,6 +71,8 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Keys | Group::Expiry | Group::Scans => "generic",
         Group::Hashes => "hash",
         Group::Sets => "set",
+        Group::SortedSets => "sorted-set",
+        Group::Lists => "list",
         Group::Transactions => "transactions",
         Group::Messages => "pubsub",
         Group::Scripts => "scripting",

@@ -7,7 +7,6 @@ use super::elements::{self, ElementList};
 use super::random;
 use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::numbers::integer;
 use crate::redis::reply::Reply;
 use crate::types::CollectionType::Set;
 use crate::types::{Element, NameRange};
@@ -70,20 +69,12 @@ pub(super) fn srandmember(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn spop(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let count = match call.args.len() {
-        0 => None,
-        1 => Some(at_least(0, call.bytes()?, "value is out of range, must be positive")?),
-        _ => return Err(SYNTAX),
-    };
-    let popped = random::sample(call, &key, Set, count.unwrap_or(1))?;
+    let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
+    let popped = random::sample(call, &key, Set, count.unwrap_or(1).cast_signed())?;
     for member in &popped {
         call.keys.remove_element(&key, Set, &member.name)?;
     }
     Ok(if count.is_some() { Reply::Set(members(popped)) } else { members(popped).pop().into() })
-}
-
-fn at_least(least: i64, text: &[u8], problem: &'static str) -> Result<i64> {
-    integer(text).filter(|number| *number >= least).ok_or(error(problem))
 }
 
 /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union may come twice.
@@ -144,19 +135,18 @@ pub(super) fn store_combined(call: &mut Call, operation: SetOperation) -> Result
 }
 
 pub(super) fn sintercard(call: &mut Call) -> Result<Reply> {
-    let count = at_least(1, call.bytes()?, "numkeys should be greater than 0")?;
-    let count = usize::try_from(count).ok().filter(|count| *count <= call.args.len());
-    let count = count.ok_or(error("Number of keys can't be greater than number of args"))?;
-    call.check_key_count(count)?;
-    let (keys, mut limit) = ((0..count).map(|_| call.key()).collect::<Result<Vec<_>>>()?, 0);
-    while let Some(option) = call.option() {
-        let number = call.bytes().ok().filter(|_| option == "limit").ok_or(SYNTAX)?;
-        limit = at_least(0, number, "LIMIT can't be negative")?;
+    let count = call.at_least(1, "numkeys should be greater than 0")?;
+    if count > call.args.len() as u64 {
+        return Err(error("Number of keys can't be greater than number of args"));
     }
-    let mut found = 0;
+    let (keys, mut limit) = (call.next_keys(count)?, 0);
+    while let Some(option) = call.option() {
+        limit = if option == "limit" { call.at_least(0, "LIMIT can't be negative") } else { Err(SYNTAX) }?;
+    }
+    let mut found = 0_u64;
     combine(call, SetOperation::Intersection, &keys, |_| {
         found += 1;
         Ok(found != limit)
     })?;
-    Ok(Reply::Integer(found))
+    Ok(found.cast_signed().into())
 }

@@ -15,7 +15,7 @@ use crate::redis::reply::{OK, Reply};
 /// The memory of a watched key, without its text and its siblings.
 const WATCH_BYTES: usize = 96;
 /// Stands for no timeout.
-const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 pub(super) fn multi(_: &mut Call) -> Result<Reply> {
     Ok(OK)

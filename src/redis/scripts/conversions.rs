@@ -4,6 +4,7 @@ use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
 use crate::redis::error::CommandError;
+use crate::redis::numbers::double_text;
 use crate::redis::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
@@ -13,24 +14,6 @@ const VALUES_PER_CLOCK_READING: usize = 256;
 /// The codes that the metrics know. A script's own codes count as the first.
 const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];
 
-/// Returns a number as C's `%.17g` prints it.
-pub(super) fn number_text(number: f64) -> String {
-    const DIGITS: i32 = 17;
-    let scientific = format!("{number:.0$e}", DIGITS as usize - 1);
-    let Some((mantissa, Ok(exponent))) = scientific.split_once('e').map(|(left, right)| (left, right.parse::<i32>()))
-    else {
-        return scientific.to_lowercase();
-    };
-    let trimmed = |text: &str| {
-        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
-    };
-    if (-4..DIGITS).contains(&exponent) {
-        trimmed(&format!("{number:.0$}", (DIGITS - 1 - exponent) as usize))
-    } else {
-        format!("{}e{exponent:+03}", trimmed(mantissa))
-    }
-}
-
 /// Calls `take` with a value as an argument of a command. Returns `None` if it can't be one.
 pub(super) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
     Some(match value {
@@ -38,7 +21,7 @@ pub(super) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Opti
         Value::Integer(number) if number.unsigned_abs() < 1 << 53 => {
             take(itoa::Buffer::new().format(*number).as_bytes())
         }
-        other => take(number_text(as_number(other)?).as_bytes()),
+        other => take(double_text(as_number(other)?).as_bytes()),
     })
 }
 
@@ -64,6 +47,8 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
     match (reply, resp) {
         (Reply::Status(text), _) => tagged(lua, "ok", *text),
         (Reply::Integer(number), _) => Ok(Value::Number(*number as f64)),
+        (Reply::Double(number), Resp::Two) => double_text(*number).into_lua(lua),
+        (Reply::Double(number), Resp::Three) => tagged(lua, "double", *number),
         (Reply::Bulk(bytes), _) => lua.create_string(bytes).map(Value::String),
         (Reply::Verbatim(text), Resp::Two) => text.as_str().into_lua(lua),
         (Reply::Verbatim(text), Resp::Three) => {
@@ -141,7 +126,7 @@ impl ResultEncoder {
         } else if let Value::String(text) = table.raw_get("ok")? {
             self.buffer.line(b'+', &one_line(&text));
         } else if let Some(number) = as_number(&table.raw_get("double")?) {
-            self.scalar(b',', number_text(number).as_bytes());
+            self.scalar(b',', double_text(number).as_bytes());
         } else if let Value::String(digits) = table.raw_get("big_number")? {
             self.scalar(b'(', &one_line(&digits));
         } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?

@@ -1,18 +1,23 @@
-//! Ranges of keys that hold nothing but tombstones. A listing that took long to cross such a range records it. Later
-//! listings start after it. A write into the range shortens the range to end at the written key.
+//! Ranges of keys that hold nothing but tombstones, as a queue leaves them. A [`Listing`] that took long to cross such a range
+//! records it. Later listings read around it, in both directions. A write into the range cuts it.
 //!
 //! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::ops::{Bound, Range};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A range is recorded if finding the first key after it took longer: the time for about a hundred tombstones.
+/// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// When there are more ranges, all are dropped.
+/// When there are more ranges, the half that was recorded earliest is dropped.
 const MAX_RANGES: usize = 1_024;
+
+/// A listing records ranges only before so many of its first keys. In a long one, other pauses would pass for ranges.
+const RECORDING_KEYS: usize = 128;
+
+type Keys = Range<Vec<u8>>;
 
 #[derive(Default)]
 pub(super) struct EmptyRanges(Mutex<RangeState>);
@@ -23,92 +28,128 @@ struct RangeState {
     position: u64,
     /// By their first key. They don't overlap.
     ranges: BTreeMap<Vec<u8>, EmptyRange>,
-    /// Scans that have not found a key yet, by id.
-    scans: BTreeMap<u64, PendingScan>,
-    next_scan: u64,
+    /// The listings that may record a range, by id.
+    listings: BTreeMap<u64, RecordingListing>,
+    next_listing: u64,
 }
 
+#[derive(Clone)]
 struct EmptyRange {
     /// The first key after the range.
     end: Vec<u8>,
     /// The range is empty in all snapshots from this position on.
     since: u64,
+    keeps: Part,
 }
 
-struct PendingScan {
-    start: Vec<u8>,
-    /// The position of the snapshot that the scan reads.
-    position: u64,
-    /// The first key from `start` on that was written since the scan began.
-    first_write: Option<Vec<u8>>,
+/// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
+/// Each of these then keeps only its outer part, so that many writes don't leave many ranges.
+#[derive(Clone, Copy, PartialEq)]
+enum Part {
+    Lower,
+    Upper,
+    Both,
 }
 
-/// The search for the first key of a listing.
-pub(super) struct FirstKeyScan<'a> {
-    ranges: &'a EmptyRanges,
-    began: Instant,
-    /// `None` if the snapshot was outdated when the scan began: its result can't be recorded.
-    id: Option<u64>,
+struct RecordingListing {
+    keys: Keys,
+    /// From the first to the last of these keys that were written since the listing began.
+    written: Option<Keys>,
+}
+
+fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Unbounded, Bound::Included(key))
 }
 
 impl RangeState {
     /// Records a range, merged with those that it overlaps or adjoins.
-    fn record(&mut self, mut start: Vec<u8>, mut range: EmptyRange) {
-        if self.ranges.len() >= MAX_RANGES {
-            self.ranges.clear();
+    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64) {
+        if start >= end {
+            return;
         }
         if let Some((before, other)) = self.ranges.range::<[u8], _>(up_to(&start)).next_back()
             && other.end >= start
         {
             start.clone_from(before);
         }
-        while let Some(neighbour) =
-            self.ranges.range(start.clone()..=range.end.clone()).next().map(|(key, _)| key.clone())
+        while let Some(neighbour) = self.ranges.range::<Vec<u8>, _>(&start..=&end).next().map(|(key, _)| key.clone())
             && let Some(other) = self.ranges.remove(&neighbour)
         {
-            range = EmptyRange { end: range.end.max(other.end), since: range.since.max(other.since) };
+            (end, since) = (end.max(other.end), since.max(other.since));
         }
-        self.ranges.insert(start, range);
+        if self.ranges.len() >= MAX_RANGES {
+            let mut ages: Vec<_> = self.ranges.values().map(|range| range.since).collect();
+            let median = *ages.select_nth_unstable(MAX_RANGES / 2).1;
+            self.ranges.retain(|_, range| range.since > median);
+        }
+        self.ranges.insert(start, EmptyRange { end, since, keeps: Part::Both });
+    }
+
+    /// Takes a written key out of the range that has it.
+    fn cut(&mut self, key: &[u8]) {
+        let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
+        let Some((start, range)) = around.map(|(start, range)| (start.clone(), range.clone())) else { return };
+        self.ranges.remove(&start);
+        if range.keeps != Part::Upper && *start < *key {
+            self.ranges.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: Part::Lower });
+        }
+        if range.keeps != Part::Lower && successor(key) < range.end {
+            self.ranges.insert(successor(key), EmptyRange { keeps: Part::Upper, ..range });
+        }
+    }
+
+    /// Takes the first part off `rest` that the snapshot at `position` may have keys in. Also returns whether it skipped a range.
+    fn next_part(&self, rest: &mut Keys, is_reverse: bool, position: u64) -> (Keys, bool) {
+        let mut part = rest.clone();
+        let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position;
+        if is_reverse {
+            let before = self.ranges.range::<Vec<u8>, _>(..&rest.end).rev();
+            for (start, range) in before.take_while(|(_, range)| range.end > rest.start).filter(is_valid) {
+                if range.end < part.end {
+                    part.start.clone_from(&range.end);
+                    break;
+                }
+                part.end.clone_from(start);
+            }
+            let has_skipped = part.end != rest.end;
+            rest.end.clone_from(&part.start);
+            return (part, has_skipped);
+        }
+        let around = self.ranges.range::<Vec<u8>, _>(..&rest.start).next_back().filter(|(_, it)| it.end > rest.start);
+        for (start, range) in
+            around.into_iter().chain(self.ranges.range::<Vec<u8>, _>(&rest.start..&rest.end)).filter(is_valid)
+        {
+            if *start > part.start {
+                part.end.clone_from(start);
+                break;
+            }
+            part.start.clone_from(&range.end);
+        }
+        let has_skipped = part.start != rest.start;
+        rest.start.clone_from(&part.end);
+        (part, has_skipped)
     }
 }
 
 impl EmptyRanges {
-    /// Begins a scan from `start` in the snapshot at `position`. If `start` lies in an empty range, it moves to the
-    /// range's end.
-    pub(super) fn begin_scan(&self, start: &mut Vec<u8>, position: u64) -> FirstKeyScan<'_> {
-        let mut state = self.lock();
-        let began = Instant::now();
-        let id = (state.position <= position).then(|| {
-            let id = state.next_scan;
-            state.next_scan += 1;
-            state.scans.insert(id, PendingScan { start: start.clone(), position, first_write: None });
-            id
-        });
-        let range = state.ranges.range::<[u8], _>(up_to(start)).next_back();
-        if let Some((_, range)) = range.filter(|(_, range)| range.since <= position && range.end > *start) {
-            start.clone_from(&range.end);
-        }
-        FirstKeyScan { ranges: self, began, id }
-    }
-
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
     pub(super) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         let mut state = self.lock();
         state.position = position;
-        let RangeState { ranges, scans, .. } = &mut *state;
-        if ranges.is_empty() && scans.is_empty() {
+        if state.ranges.is_empty() && state.listings.is_empty() {
             return;
         }
         for key in keys {
             let key = key.as_ref();
-            if let Some((_, range)) = ranges.range_mut::<[u8], _>(up_to(key)).next_back()
-                && range.end.as_slice() > key
-            {
-                range.end = key.to_vec();
-            }
-            for scan in scans.values_mut().filter(|scan| scan.start.as_slice() <= key) {
-                if scan.first_write.as_deref().is_none_or(|first| key < first) {
-                    scan.first_write = Some(key.to_vec());
+            state.cut(key);
+            for RecordingListing { keys, written } in state.listings.values_mut() {
+                if *keys.start <= *key && *key < *keys.end {
+                    let Range { start, end } = written.take().unwrap_or_else(|| key.to_vec()..key.to_vec());
+                    *written = Some(start.min(key.to_vec())..end.max(successor(key)));
                 }
             }
         }
@@ -120,104 +161,112 @@ impl EmptyRanges {
     }
 }
 
-fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (Bound::Unbounded, Bound::Included(key))
+/// The records of a range of keys in one snapshot. `R` reads a part of the range, in the listing's direction.
+pub(super) struct Listing<R, I> {
+    ranges: Arc<EmptyRanges>,
+    read: R,
+    is_reverse: bool,
+    position: u64,
+    part: Option<I>,
+    /// The keys after those of `part`.
+    rest: Keys,
+    /// `None` if the listing records no more ranges, or if its snapshot was outdated when it began.
+    recording: Option<Recording>,
 }
 
-impl FirstKeyScan<'_> {
-    /// Ends the scan at the first key it found, or at the end of the listed range.
-    pub(super) fn found(self, key: &[u8]) {
-        let took_long = self.began.elapsed() > MIN_SCAN;
-        self.end(took_long.then_some(key));
+struct Recording {
+    id: u64,
+    /// The keys after the last one that was found.
+    ahead: Keys,
+    found: usize,
+    min_scan: Duration,
+}
+
+impl<R, I> Listing<R, I> {
+    pub(super) fn new(ranges: Arc<EmptyRanges>, keys: Keys, is_reverse: bool, position: u64, read: R) -> Self {
+        let mut state = ranges.lock();
+        let recording = (state.position <= position).then(|| {
+            let id = state.next_listing;
+            state.next_listing += 1;
+            state.listings.insert(id, RecordingListing { keys: keys.clone(), written: None });
+            Recording { id, ahead: keys.clone(), found: 0, min_scan: MIN_SCAN }
+        });
+        drop(state);
+        Self { ranges, read, is_reverse, position, part: None, rest: keys, recording }
     }
 
-    fn end(&self, found: Option<&[u8]>) {
-        let mut state = self.ranges.lock();
-        let scan = self.id.and_then(|id| state.scans.remove(&id));
-        let (Some(PendingScan { start, position, first_write }), Some(found)) = (scan, found) else { return };
-        let end = first_write.filter(|first| first.as_slice() < found).unwrap_or_else(|| found.to_vec());
-        if start < end {
-            state.record(start, EmptyRange { end, since: position });
+    /// Notes the next key, or the end of the listing. `is_wide` tells whether the range before it is worth recording.
+    fn found(&mut self, key: Option<&[u8]>, is_wide: bool) {
+        let Some(Recording { id, ahead, found, .. }) = &mut self.recording else { return };
+        if is_wide {
+            let mut crossed = ahead.clone();
+            match key {
+                Some(key) if self.is_reverse => crossed.start = successor(key),
+                Some(key) => crossed.end = key.to_vec(),
+                None => {}
+            }
+            let mut state = self.ranges.lock();
+            match state.listings.get(id).and_then(|listing| listing.written.clone()) {
+                None => state.record(crossed, self.position),
+                Some(written) => {
+                    state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position);
+                    state.record(written.end.max(crossed.start)..crossed.end, self.position);
+                }
+            }
+        }
+        *found += 1;
+        match key.filter(|_| *found < RECORDING_KEYS) {
+            Some(key) if self.is_reverse => key.clone_into(&mut ahead.end),
+            Some(key) => {
+                key.clone_into(&mut ahead.start);
+                ahead.start.push(0);
+            }
+            None => self.stop_recording(),
+        }
+    }
+
+    fn stop_recording(&mut self) {
+        if let Some(recording) = self.recording.take() {
+            self.ranges.lock().listings.remove(&recording.id);
         }
     }
 }
 
-impl Drop for FirstKeyScan<'_> {
+impl<K, V, E, R, I> Iterator for Listing<R, I>
+where
+    K: AsRef<[u8]>,
+    R: FnMut(Range<&[u8]>) -> I,
+    I: Iterator<Item = Result<(K, V), E>>,
+{
+    type Item = I::Item;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (deadline, mut has_skipped) = (self.recording.as_ref().map(|it| Instant::now() + it.min_scan), false);
+        let next = loop {
+            let next = self.part.as_mut().and_then(Iterator::next);
+            if next.is_some() || self.rest.is_empty() {
+                break next;
+            }
+            let (part, skipped) = self.ranges.lock().next_part(&mut self.rest, self.is_reverse, self.position);
+            has_skipped |= skipped;
+            self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
+        };
+        // A range that was skipped grows with each key that is deleted beside it.
+        let is_wide = has_skipped || deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        match &next {
+            Some(Ok((key, _))) => self.found(Some(key.as_ref()), is_wide),
+            None => self.found(None, is_wide),
+            Some(Err(_)) => self.stop_recording(),
+        }
+        next
+    }
+}
+
+impl<R, I> Drop for Listing<R, I> {
     fn drop(&mut self) {
-        self.end(None);
+        self.stop_recording();
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-
-    /// Keys are single bytes below this one, which ends every listing.
-    const END: u8 = 40;
-
-    /// The keys after each commit.
-    type States = Vec<BTreeSet<u8>>;
-
-    fn commit(ranges: &EmptyRanges, states: &mut States, key: u8, lives: bool) {
-        let mut keys = states.last().cloned().unwrap_or_default();
-        if lives {
-            keys.insert(key)
-        } else {
-            keys.remove(&key)
-        };
-        let text = char::from(key).to_string();
-        ranges.written(states.len() as u64, lives.then_some(&*text).into_iter());
-        states.push(keys);
-    }
-
-    /// Scans from a key on, in the state of `ago` commits before the last, while other commits are made. Records every
-    /// result.
-    fn list(ranges: &EmptyRanges, states: &mut States, from: u8, ago: usize, meanwhile: &[(u8, bool)]) {
-        let position = states.len().saturating_sub(1 + ago);
-        let first_from = |from: u8| states[position].range(from..).next().copied().unwrap_or(END).max(from);
-        let mut start = vec![from];
-        let scan = ranges.begin_scan(&mut start, position as u64);
-        let found = first_from(start[0]);
-        assert_eq!(found, first_from(from), "the scan from {from} started at {start:?}");
-        meanwhile.iter().for_each(|(key, lives)| commit(ranges, states, *key, *lives));
-        scan.end(Some(&[found]));
-    }
-
-    proptest! {
-        #[test]
-        fn a_scan_skips_no_key(
-            steps in prop::collection::vec((0..END, 0..3_usize, prop::collection::vec((0..END, any::<bool>()), 0..4)), 1..60),
-        ) {
-            let (ranges, mut states) = (EmptyRanges::default(), vec![BTreeSet::new()]);
-            for (from, ago, meanwhile) in steps {
-                list(&ranges, &mut states, from, ago, &meanwhile);
-                let state = ranges.lock();
-                prop_assert!(state.scans.is_empty());
-                let ends = state.ranges.iter().map(|(start, range)| (start, &range.end));
-                prop_assert!(ends.clone().zip(ends.skip(1)).all(|((_, end), (start, _))| end < start));
-            }
-        }
-    }
-
-    #[test]
-    fn scan_skips_an_empty_range_until_it_is_written() {
-        let ranges = EmptyRanges::default();
-        let enter = |from: &[u8], position| {
-            let mut start = from.to_vec();
-            drop(ranges.begin_scan(&mut start, position));
-            start
-        };
-        ranges.begin_scan(&mut b"q/".to_vec(), 7).end(Some(b"q/500"));
-        assert_eq!(
-            (enter(b"q/", 7), enter(b"q/1", 9), enter(b"q/", 6)),
-            (b"q/500".to_vec(), b"q/500".to_vec(), b"q/".to_vec())
-        );
-        assert_eq!((enter(b"q/500", 9), enter(b"p", 9)), (b"q/500".to_vec(), b"p".to_vec()));
-        ranges.written(10, ["q/3"].into_iter());
-        assert_eq!((enter(b"q/", 10), enter(b"q/4", 10)), (b"q/3".to_vec(), b"q/4".to_vec()));
-    }
-}
+mod tests;

@@ -40,7 +40,7 @@ pub(super) struct KeyStore {
     pub(super) generation: Generation,
     pub(super) hot: HotKeyCache,
     pub(super) small_collections: HotKeyCache<SmallCollection>,
-    pub(super) empty_ranges: EmptyRanges,
+    pub(super) empty_ranges: Arc<EmptyRanges>,
     pub(super) stale_removals: StaleRemovals,
 }
 
@@ -126,7 +126,7 @@ impl KeyStore {
             generation,
             hot: HotKeyCache::new(options.hot_bytes),
             small_collections: HotKeyCache::new(options.collection_bytes),
-            empty_ranges: EmptyRanges::default(),
+            empty_ranges: Arc::default(),
             stale_removals: StaleRemovals::default(),
         }
     }

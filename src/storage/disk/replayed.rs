@@ -9,7 +9,7 @@ use super::read_versions::ReadVersion;
 use super::record;
 use crate::replica::Op;
 use crate::storage::StorageError;
-use crate::types::{Entry, Key, Siblings};
+use crate::types::{Entry, Key, Siblings, score_index_changes};
 
 /// How many ops and elements are replayed in one write.
 const MAX_PER_WRITE: usize = 1_024;
@@ -54,8 +54,13 @@ impl<'a> ReplayedChanges<'a> {
                 Some(record) => Ok(record),
                 None => self.engine.element(&self.version, &entry.key, &element.name),
             });
-            let mut records = records.collect::<Result<Vec<_>, _>>()?;
+            let old = records.collect::<Result<Vec<_>, _>>()?;
+            let mut records = old.clone();
             apply(entry, &mut siblings, &mut records);
+            for (element, (old, new)) in entry.elements.iter().zip(old.iter().zip(&records)) {
+                let index = score_index_changes(&element.name, old, new).into_iter();
+                self.elements.extend(index.map(|(name, record)| (elements::engine_key(&entry.key, &name), record)));
+            }
             self.elements.extend(keys.into_iter().zip(records));
             self.indexes.note(&entry.key, before, siblings.summary());
             self.states.insert(entry.key.clone(), siblings);

@@ -1,11 +1,13 @@
 //! Snapshots: the state as of one commit.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
 use super::elements::{SMALL_RECORDS, SmallCollection};
+use super::empty_ranges::Listing;
 use super::engine::Engine;
 use super::generation::KeyStore;
 use super::indexes::removal_key;
@@ -44,7 +46,7 @@ impl DiskSnapshot {
         after: Option<&Address>,
     ) -> impl Iterator<Item = Result<(Address, Siblings), StorageError>> + use<> {
         let rest_of_key = after.map(|Address { key, element }| {
-            self.addressed(key.clone(), &element.clone().map_or(NameRange::ALL, |name| NameRange::ALL.after(name)))
+            self.addressed(key.clone(), &element.clone().map_or(NameRange::all(), |name| NameRange::all().after(name)))
         });
         let snapshot = self.clone();
         let keys = self.stored(RecordRange::of(RecordKey::Siblings, "", after.map(|after| &*after.key)));
@@ -53,7 +55,7 @@ impl DiskSnapshot {
                 decode(&snapshot.keys, &snapshot.version, &key, &value).map(|(key, it)| (Address::from(key), it))
             });
             let with_elements = own.as_ref().ok().filter(|(_, siblings)| !siblings.tally.is_empty());
-            let elements = with_elements.map(|(address, _)| snapshot.addressed(address.key.clone(), &NameRange::ALL));
+            let elements = with_elements.map(|(address, _)| snapshot.addressed(address.key.clone(), &NameRange::all()));
             [own].into_iter().chain(elements.into_iter().flatten())
         });
         rest_of_key.into_iter().flatten().chain(later)
@@ -75,14 +77,9 @@ impl DiskSnapshot {
         names: &NameRange,
     ) -> impl Iterator<Item = Result<(Name, Siblings), StorageError>> + use<> {
         let (range, start_of_name) = (RecordRange::elements(key, names), RecordKey::Element(key, &[]).encode().len());
-        let records: Box<dyn Iterator<Item = _>> = match names.is_reverse {
-            true => self.keys.engine().directed_range(&self.version, &*range.first..&*range.end, true),
-            false => Box::new(self.listed(Some(range))),
-        };
-        // The engine keeps what an iterator reads only while its read version is held.
-        let (key, keys, version) = (Key::from(key), self.keys.clone(), self.version.clone());
-        records.map(move |record| {
-            let (_held, (address, value)) = (&version, record?);
+        let (key, keys) = (Key::from(key), self.keys.clone());
+        self.listing(range, names.is_reverse).map(move |record| {
+            let (address, value) = record?;
             keys.engine().decode_element(&key, &address[start_of_name..], &value)
         })
     }
@@ -92,11 +89,13 @@ impl DiskSnapshot {
         if let Some(cached) = self.keys.small_collections.get(key, self.position) {
             return Ok(Some(cached));
         }
-        let count = self.uncached_in_line(key)?.tally.records();
-        if count > SMALL_RECORDS {
+        let tally = self.uncached_in_line(key)?.tally;
+        let count = tally.records();
+        // Lists and sorted sets are read in parts, and may have many deleted records between the others.
+        if count > SMALL_RECORDS || tally.groups().iter().any(|group| group.kind.is_ordered()) {
             return Ok(None);
         }
-        let small = SmallCollection::read(self.element_records(key, &NameRange::ALL).take(count as usize))?;
+        let small = SmallCollection::read(self.element_records(key, &NameRange::all()).take(count as usize))?;
         Ok(small.inspect(|small| self.keys.small_collections.keep(key, self.position, small)))
     }
 
@@ -141,18 +140,18 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { mut first, end }| {
-            let scan = self.keys.empty_ranges.begin_scan(&mut first, self.position);
-            let mut records = self.keys.engine().range(&self.version, &*first..&*end);
-            let next = records.next();
-            match &next {
-                Some(Ok((key, _))) => scan.found(key),
-                None => scan.found(&end),
-                Some(Err(_)) => {}
-            }
-            next.into_iter().chain(records)
-        };
-        wanted.map(range).into_iter().flatten()
+        wanted.map(|range| self.listing(range, false)).into_iter().flatten()
+    }
+
+    fn listing(
+        &self,
+        RecordRange { first, end }: RecordRange,
+        is_reverse: bool,
+    ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
+        // The engine keeps what an iterator reads only while its read version is held.
+        let (keys, version) = (self.keys.clone(), self.version.clone());
+        let read = move |range: Range<&[u8]>| keys.engine().directed_range(&version, range, is_reverse);
+        Listing::new(self.keys.empty_ranges.clone(), first..end, is_reverse, self.position, read)
     }
 }
 
@@ -257,7 +256,7 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
-        match self.small_collection(key) {
+        match if range.is_ordered() { Ok(None) } else { self.small_collection(key) } {
             Ok(Some(SmallCollection(all))) => {
                 let first = all.iter().position(|(name, _)| range.contains(name)).unwrap_or(0);
                 let end = all.iter().rposition(|(name, _)| range.contains(name)).map_or(0, |last| last + 1);

@@ -145,7 +145,7 @@ impl Volume {
         };
         let removal = |(key, siblings): (&Key, &Siblings)| {
             let garbage = siblings.garbage(horizon);
-            let elements = self.elements(key, &NameRange::ALL).flatten();
+            let elements = self.elements(key, &NameRange::all()).flatten();
             let names = elements.filter(|(name, record)| garbage.has(name, record)).map(|(name, _)| name);
             (key.clone(), Change::RemoveExpired(names.collect()))
         };

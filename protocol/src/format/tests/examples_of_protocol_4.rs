@@ -4,10 +4,10 @@ use super::examples::{chunk, dot, plain_op};
 use crate::causality::{Hlc, WallMs};
 use crate::format::state_transfer::TransferChunk;
 use crate::replica::{Op, Publication};
-use crate::types::CollectionType::{Hash, Set};
+use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::{
-    Address, DataType, ElementEntry, Entry, Expiry, Message, Meta, Name, Part, RecordClass, RecordGroup, Reset,
-    Sibling, Siblings, Ttl, Value,
+    Address, Cause, DataType, ElementEntry, End, Entry, Expiry, Message, Meta, Name, Part, RecordClass, RecordGroup,
+    Reset, Score, Sibling, Siblings, Ttl, Value,
 };
 
 fn times() -> Meta {
@@ -19,7 +19,7 @@ fn full_meta() -> Meta {
     Meta { resets, name: Some(b"long"[..].into()), is_apart: true, over: Hlc(98), ..times() }
 }
 
-/// Every new kind of value.
+/// Every new kind of value but scores.
 pub(super) fn op_with_elements() -> Op {
     let part = Part { run: 6, total: -2, base: Some((Hlc(97), 10)), continues: Some(dot(1, 2, 1)) };
     let element = |name, value, meta: Option<Meta>| ElementEntry {
@@ -27,6 +27,7 @@ pub(super) fn op_with_elements() -> Op {
         value,
         replaces: vec![dot(1, 2, 3)],
         meta: meta.map(Into::into),
+        cause: None,
     };
     let elements = vec![
         element(Name::new(Hash, b"f"), Some("v".into()), Some(times())),
@@ -44,6 +45,27 @@ pub(super) fn op_with_elements() -> Op {
         entry("t", Value::Tombstone),
     ];
     Op { dot: dot(4, 5, 7), deps: vec![], hlc: Hlc(99), entries, ..plain_op() }
+}
+
+/// Scores, and every cause.
+pub(super) fn op_with_ordered_types() -> Op {
+    let element = |kind, name: &[u8], value, cause| ElementEntry {
+        name: Name::new(kind, name),
+        value,
+        replaces: Vec::new(),
+        meta: None,
+        cause,
+    };
+    let score = |name, number| element(SortedSet, name, Score::new(number).map(Value::Score), None);
+    let causes = [End::First, End::Last].into_iter().flat_map(|end| [Cause::Push(end), Cause::Pop(end)]);
+    let list = (0..).zip(causes.chain([Cause::Trim])).map(|(at, cause)| element(List, &[at], None, Some(cause)));
+    let entry = |key: &str, kind, elements| Entry {
+        meta: Some(times().into()),
+        elements,
+        ..Entry::new(key.into(), Some(Value::Head(kind)), Vec::new())
+    };
+    let scores = vec![score(b"a", -1.5), score(b"b", f64::INFINITY)];
+    Op::new(dot(4, 5, 7), Hlc(99), vec![entry("z", SortedSet, scores), entry("l", List, list.collect())])
 }
 
 /// Messages without entries.

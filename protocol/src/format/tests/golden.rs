@@ -48,6 +48,7 @@ golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).u
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
+golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
 golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
 golden!(chunk_with_elements, "protocol4", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);

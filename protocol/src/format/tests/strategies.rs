@@ -18,8 +18,8 @@ use crate::replica::{
     TraceContext,
 };
 use crate::types::{
-    Address, CollectionType, DataType, ElementEntry, Entry, Expiry, Map, Message, Meta, Name, Part, Reset, Sibling,
-    Siblings, Value,
+    Address, Cause, CollectionType, DataType, ElementEntry, End, Entry, Expiry, Map, Message, Meta, Name, Part, Reset,
+    Score, Sibling, Siblings, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -67,7 +67,8 @@ fn any_new_form() -> impl Strategy<Value = Value> {
     let renewal =
         option::of(any_kind()).prop_map(|kind| Value::Renewal(kind.map_or(DataType::Counter, DataType::Collection)));
     let others = proptest::sample::select(vec![Value::Member, Value::Tombstone, Value::Clearing]);
-    prop_oneof![part, any_kind().prop_map(Value::Head), renewal, others]
+    let score = any::<f64>().prop_filter_map("NaN", Score::new).prop_map(Value::Score);
+    prop_oneof![part, score, any_kind().prop_map(Value::Head), renewal, others]
 }
 
 fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
@@ -93,11 +94,13 @@ fn any_name() -> impl Strategy<Value = Name> {
 }
 
 fn any_elements() -> impl Strategy<Value = Vec<ElementEntry>> {
+    let end = proptest::sample::select(&[End::First, End::Last][..]);
+    let cause = option::of(prop_oneof![end.clone().prop_map(Cause::Push), end.prop_map(Cause::Pop), Just(Cause::Trim)]);
     let elements =
-        btree_map(any_name(), (option::of(any_value()), any_dots(), any_meta()), 1..3).prop_map(|elements| {
+        btree_map(any_name(), (option::of(any_value()), any_dots(), any_meta(), cause), 1..3).prop_map(|elements| {
             elements
                 .into_iter()
-                .map(|(name, (value, replaces, meta))| ElementEntry { name, value, replaces, meta })
+                .map(|(name, (value, replaces, meta, cause))| ElementEntry { name, value, replaces, meta, cause })
                 .collect()
         });
     option::weighted(0.1, elements).prop_map(Option::unwrap_or_default)

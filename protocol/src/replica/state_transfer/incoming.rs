@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
 use crate::replica::{Checkpoint, InstalledState, Op, Totals};
-use crate::types::{Address, Entry, Key, Siblings};
+use crate::types::{Address, Entry, Key, Siblings, score_index_changes};
 
 /// A peer's state that is to be merged into this node's, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl IncomingState {
     }
 
     /// Merges one chunk: this node's records and the peer's, both in order. Calls `emit` for each record that has siblings
-    /// afterwards; for a key after its elements, which may be in a later chunk.
+    /// afterwards, and for those of the score index; for a key after its elements, which may be in a later chunk.
     pub fn merge<E>(
         &mut self,
         own: impl Iterator<Item = Result<(Address, Siblings), E>>,
@@ -159,6 +159,9 @@ impl IncomingState {
                 }
                 (Some(name), Some((key, siblings))) if *key == address.key => {
                     siblings.tally.add(name, &merged);
+                    for (indexed, record) in score_index_changes(name, &none, &merged) {
+                        emit(Address { key: key.clone(), element: Some(indexed) }, record)?;
+                    }
                     emit(address.clone(), merged)?;
                 }
                 // No valid state has an element without its key.

@@ -134,6 +134,7 @@ impl Names {
             Effect::Acknowledged { peer, ops, .. } => format!("n{peer} has {}, by state", self.ranges(ops)),
             Effect::DuplicateId { node, seen: true } => format!("two processes are n{node}"),
             Effect::DuplicateId { node, seen: false } => format!("one process is n{node}"),
+            Effect::DoublePop { key } => format!("{key} was popped twice"),
             Effect::UnknownMember { node } => format!("n{node} is not in the list"),
             Effect::Peer { link, change: PeerChange::Away, .. } => format!("link {} is away", link.0),
             Effect::Peer { link, change: PeerChange::Back { away_ms, lacks }, .. } => {

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Collection, Element};
-use crate::types::address::{Name, NameRange};
+use super::{Collection, Element, Walk};
+use crate::types::address::{End, Name, NameRange};
 use crate::types::change::Life;
 use crate::types::counter::{Restart, whole_number};
+use crate::types::entry::Cause;
 use crate::types::keyspace::{Edit, Item, Keyspace, KeyspaceError, Limit, Result};
-use crate::types::records::{Unreadable, join};
+use crate::types::records::join;
 use crate::types::siblings::Siblings;
 use crate::types::value::{CollectionType, ShownValue};
 
@@ -22,6 +23,11 @@ pub struct ElementChanges {
     /// The collection that the transaction continues. `None`: it began the key anew.
     pub(in crate::types) continued: Option<Collection>,
     pub(in crate::types) elements: BTreeMap<Name, ElementChange>,
+    /// For an ordered type, the written elements by their [ordered addresses](Element::ordered_address).
+    ordered: BTreeMap<Name, Element>,
+    /// For each [`End`], the last element that was popped from it. No stored element before it is left unchanged, so many
+    /// pops don't walk over the earlier ones.
+    popped: [Option<Name>; 2],
     /// About their size in an op.
     pub(in crate::types) bytes: usize,
     /// The limit of a value, which holds for a whole [old map](crate::types::legacy).
@@ -34,6 +40,7 @@ pub(in crate::types) struct ElementChange {
     /// The value afterwards.
     pub(in crate::types) value: Option<Arc<[u8]>>,
     pub(super) edit: ElementEdit,
+    pub(super) cause: Option<Cause>,
     /// The record before the transaction.
     pub(super) stored: Siblings,
 }
@@ -46,30 +53,68 @@ pub(super) enum ElementEdit {
     Restart(Restart),
 }
 
+/// What a command makes of an element.
+pub(super) struct NewElement {
+    /// `None` removes it.
+    pub(super) value: Option<Arc<[u8]>>,
+    pub(super) edit: ElementEdit,
+    pub(super) cause: Option<Cause>,
+}
+
+impl NewElement {
+    pub(super) fn written(value: Option<&[u8]>, cause: Option<Cause>) -> Self {
+        Self { value: value.map(Into::into), edit: ElementEdit::Write, cause }
+    }
+}
+
 impl ElementChange {
+    fn element(&self, address: &Name) -> Option<Element> {
+        Some(Element { value: self.value.clone()?, address: address.clone(), name: self.name.clone() })
+    }
+
     fn bytes(&self) -> usize {
         ELEMENT_BYTES + self.name.len() + self.value.as_ref().map_or(0, |value| value.len())
     }
 }
 
 impl ElementChanges {
-    /// Iterates over the records in a range as the transaction sees them, each with its element if that is shown.
-    fn walk<'a>(
-        &'a self,
-        keys: &'a Keyspace<'_>,
-        key: &str,
-        range: &NameRange,
-    ) -> impl Iterator<Item = Result<(Name, Option<Element>), Unreadable>> + use<'a> {
-        let stored = self.continued.as_ref().map(|it| it.walk(key, keys.records, range)).into_iter().flatten();
+    fn new(kind: CollectionType, continued: Option<Collection>, max_value_bytes: usize) -> Self {
+        let (elements, ordered, popped) = Default::default();
+        Self { kind, continued, elements, ordered, popped, bytes: 0, max_value_bytes }
+    }
+
+    /// Iterates over the records in a range as the transaction sees them.
+    fn walk<'a>(&'a self, keys: &'a Keyspace<'_>, key: &str, range: &NameRange) -> Walk<'a> {
+        let stored = |range: &NameRange| self.continued.as_ref().map(|it| it.walk(key, keys.records, range));
+        if range.is_ordered() {
+            let popped = self.popped[usize::from(range.is_reverse)].clone().filter(|name| range.contains(name));
+            let stored = stored(&popped.into_iter().fold(range.clone(), NameRange::after)).into_iter().flatten();
+            let written = range.select(&self.ordered).map(|(address, element)| (address.clone(), element));
+            return Box::new(join(stored, written, range.is_reverse).map(|joined| {
+                let (address, stored, written) = joined?;
+                let unchanged = stored.flatten().filter(|element| !self.elements.contains_key(&element.address));
+                Ok((address, written.cloned().or(unchanged)))
+            }));
+        }
         let changed = range.select(&self.elements).map(|(address, change)| (address.clone(), change));
-        join(stored, changed, range.is_reverse).map(|joined| {
+        Box::new(join(stored(range).into_iter().flatten(), changed, range.is_reverse).map(|joined| {
             let (address, stored, change) = joined?;
-            let changed = |ElementChange { name, value, .. }: &ElementChange| {
-                Some(Element { address: address.clone(), name: name.clone(), value: value.clone()? })
-            };
-            let element = change.map_or(stored.flatten(), changed);
+            let element = change.map_or(stored.flatten(), |change| change.element(&address));
             Ok((address, element))
-        })
+        }))
+    }
+
+    fn insert(&mut self, address: Name, change: ElementChange) {
+        let ordered = |change: &ElementChange| change.element(&address).filter(|_| self.kind.is_ordered());
+        if let Some(earlier) = self.elements.get(&address) {
+            self.bytes -= earlier.bytes();
+            if let Some(element) = ordered(earlier) {
+                self.ordered.remove(&element.ordered_address());
+            }
+        }
+        self.bytes += change.bytes();
+        self.ordered.extend(ordered(&change).map(|element| (element.ordered_address(), element)));
+        self.elements.insert(address, change);
     }
 }
 
@@ -138,12 +183,37 @@ impl Keyspace<'_> {
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
     pub fn put_element(&mut self, key: &str, kind: CollectionType, name: &[u8], value: &[u8]) -> Result<bool> {
         self.check(Limit::ValueBytes, value.len())?;
-        self.change_element(key, kind, name, |_, _| Some((Some(value.into()), ElementEdit::Write))).map(|had| !had)
+        self.change_element(key, kind, name, |_, _| Some(NewElement::written(Some(value), None))).map(|had| !had)
     }
 
     /// Returns whether the element existed.
     pub fn remove_element(&mut self, key: &str, kind: CollectionType, name: &[u8]) -> Result<bool> {
-        self.change_element(key, kind, name, |old, _| old.map(|_| (None, ElementEdit::Write)))
+        self.remove_element_for(None, key, kind, name)
+    }
+
+    pub fn remove_element_for(
+        &mut self,
+        cause: Option<Cause>,
+        key: &str,
+        kind: CollectionType,
+        name: &[u8],
+    ) -> Result<bool> {
+        self.change_element(key, kind, name, |old, _| old.map(|_| NewElement::written(None, cause)))
+    }
+
+    /// Removes an element that is at this end of its collection.
+    pub(super) fn remove_popped(&mut self, key: &str, end: End, element: &Element) -> Result<()> {
+        self.remove_element_for(Some(Cause::Pop(end)), key, element.address.kind(), &element.name)?;
+        // The store has long names in another order.
+        if let Some(Edit::Elements(changes)) = self.edit_mut(key).filter(|_| element.address.short().is_some()) {
+            let (popped, address) = (&mut changes.popped[end as usize], element.ordered_address());
+            let range = NameRange::all().read_from(end);
+            // The element may be one that this transaction has put before those that it had popped.
+            if popped.as_ref().is_none_or(|earlier| range.is_before(earlier, &address)) {
+                *popped = Some(address);
+            }
+        }
+        Ok(())
     }
 
     /// Adds to a field of a hash, which must be missing or a [whole number](whole_number).
@@ -156,19 +226,19 @@ impl Keyspace<'_> {
                 Some(ElementEdit::Write) => ElementEdit::Restart(Restart::on(old, amount)),
             };
             let sum = i128::from(old.and_then(whole_number).unwrap_or(0)) + amount;
-            Some((Some(sum.to_string().as_bytes().into()), edit))
+            Some(NewElement { value: Some(sum.to_string().as_bytes().into()), edit, cause: None })
         };
         self.change_element(key, CollectionType::Hash, name, add).map(drop)
     }
 
-    /// `change` gets the element's value and its earlier edit, and returns the new ones, if any. Returns whether the element
-    /// existed.
-    fn change_element(
+    /// `change` gets the element's value and its earlier edit, and returns what to change, if anything. Returns whether the
+    /// element existed.
+    pub(super) fn change_element(
         &mut self,
         key: &str,
         kind: CollectionType,
         name: &[u8],
-        change: impl FnOnce(Option<&[u8]>, Option<ElementEdit>) -> Option<(Option<Arc<[u8]>>, ElementEdit)>,
+        change: impl FnOnce(Option<&[u8]>, Option<ElementEdit>) -> Option<NewElement>,
     ) -> Result<bool> {
         let (item, address) = (self.collection(key, kind)?, Name::new(kind, name));
         let (continued, earlier) = match self.edit_of(key) {
@@ -186,21 +256,23 @@ impl Keyspace<'_> {
                 (stored, old)
             }
         };
-        let Some((value, edit)) = change(old.as_deref(), earlier.map(|it| it.edit)) else { return Ok(old.is_some()) };
-        if old.is_none() {
+        let Some(NewElement { value, edit, cause }) = change(old.as_deref(), earlier.map(|it| it.edit)) else {
+            return Ok(old.is_some());
+        };
+        // A change of an element that this transaction has pushed is a part of that push.
+        let cause = cause.or(earlier.and_then(|it| it.cause).filter(|_| value.is_some() && old.is_some()));
+        // A trim of many long values must not keep them in memory.
+        let stored =
+            if value.is_none() && kind == CollectionType::List { stored.without_long_strings() } else { stored };
+        if old.is_none() && kind != CollectionType::List {
             self.check(Limit::ValueBytes, name.len())?;
         }
         let (continued, step) = (continued.cloned(), i64::from(value.is_some()) - i64::from(old.is_some()));
         let mut changes = match self.take_edit(key) {
             Edit::Elements(changes) if changes.kind == kind => ElementChanges { continued, ..changes },
-            _ => {
-                let max_value_bytes = self.limits.value_bytes;
-                ElementChanges { kind, continued, elements: BTreeMap::new(), bytes: 0, max_value_bytes }
-            }
+            _ => ElementChanges::new(kind, continued, self.limits.value_bytes),
         };
-        let change = ElementChange { name: name.into(), value, edit, stored };
-        changes.bytes += change.bytes();
-        changes.bytes -= changes.elements.insert(address, change).map_or(0, |earlier| earlier.bytes());
+        changes.insert(address, ElementChange { name: name.into(), value, edit, cause, stored });
         let item = self.item_after(key, item, &changes, step)?;
         self.draft(key, item, Edit::Elements(changes)).map(|()| old.is_some())
     }

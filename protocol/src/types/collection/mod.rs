@@ -1,12 +1,16 @@
-//! Collections: hashes and sets. Each element has a record of its own, with siblings like a key's. So a command costs what
+//! Collections: hashes, sets, [sorted sets](sorted_set) and [lists](list). Each element has a record of its own, with siblings like a key's. So a command costs what
 //! it touches, a removal takes the elements that it had seen, and an element that another node added meanwhile stays.
 //!
 //! Every write also replaces the *head* in the key's record, which has the key's [life](super::lifetime). Elements of an
 //! earlier life are hidden. So are those that a *clearing* covers: a removal that is too large for one op.
 //!
 //! This file reads collections. [`draft`] changes them in a transaction, and [`mod@write`] turns the changes into an entry.
+//! [`span`] has what the two ordered types share.
 
 pub(super) mod draft;
+pub(super) mod list;
+pub(super) mod sorted_set;
+pub(super) mod span;
 pub(super) mod write;
 
 use std::sync::Arc;
@@ -44,10 +48,24 @@ pub struct Collection {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Element {
     pub address: Name,
+    /// In a list, the position.
     pub name: Arc<[u8]>,
-    /// Empty for a member of a set.
+    /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
     pub value: Arc<[u8]>,
 }
+
+impl Element {
+    /// Returns the element's address in the [order that clients see](NameRange::in_order).
+    pub fn ordered_address(&self) -> Name {
+        match self.address.kind() {
+            CollectionType::SortedSet => self.address.by_score(self.score()),
+            _ => self.address.clone(),
+        }
+    }
+}
+
+/// The records of a range, each with its element if that is shown.
+type Walk<'a> = Box<dyn Iterator<Item = Result<(Name, Option<Element>), Unreadable>> + 'a>;
 
 /// Returns what a sibling says as a head of a collection, unless a clearing hides it.
 pub(super) fn head(siblings: &Siblings, kind: CollectionType, sibling: &Sibling) -> Option<Lifetime> {
@@ -152,29 +170,25 @@ impl Collection {
         self.walk(key, records, range).filter_map(|record| record.map(|(_, element)| element).transpose()).take(most)
     }
 
-    /// Iterates over the records in a range, each with its element if that is shown.
-    fn walk<'a>(
-        &self,
-        key: &str,
-        records: &'a dyn KeyStates,
-        range: &NameRange,
-    ) -> impl Iterator<Item = Result<(Name, Option<Element>), Unreadable>> + use<'a> {
+    fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
+        if range.is_by_score() && self.records > 0 {
+            return self.walk_by_score(key, records, range);
+        }
         let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
         let old = self.old.as_ref().map(|map| map.fields_in(range)).unwrap_or_default();
         let collection = self.clone();
-        join(stored, old.into_iter(), range.is_reverse).map(move |joined| {
+        Box::new(join(stored, old.into_iter(), range.is_reverse).map(move |joined| {
             let (address, record, old) = joined?;
             let (record, (old_name, old_field)) = (record.unwrap_or_default(), old.unzip());
             let element = collection.show(&record, old_field.as_ref()).map(|value| {
-                let long = || record.iter().find_map(|sibling| sibling.meta().name.clone());
-                let name = old_name.or_else(|| address.short().map(Into::into)).or_else(long).unwrap_or_default();
+                let name = old_name.unwrap_or_else(|| name_of(&address, &record));
                 Element { address: address.clone(), name, value }
             });
             Ok((address, element))
-        })
+        }))
     }
 
-    /// Encodes a hash as a MessagePack map, and a set as an array. Returns `None` if that takes more than `max_bytes`.
+    /// Encodes a hash or a sorted set as a MessagePack map, and a set or a list as an array. Returns `None` if that takes more than `max_bytes`.
     pub fn to_msgpack(
         &self,
         key: &str,
@@ -185,11 +199,17 @@ impl Collection {
             return Ok(None);
         }
         let (mut items, mut count) = (rmp::encode::ByteBuf::new(), 0);
-        for element in self.elements(key, records, &NameRange::of(self.kind)) {
-            let Element { name, value, .. } = element?;
-            write_msgpack(&mut items, &name);
-            if self.kind == CollectionType::Hash {
-                write_msgpack(&mut items, &value);
+        for element in self.elements(key, records, &NameRange::in_order(self.kind)) {
+            let element = element?;
+            if self.kind != CollectionType::List {
+                write_msgpack(&mut items, &element.name);
+            }
+            match self.kind {
+                CollectionType::Hash | CollectionType::List => write_msgpack(&mut items, &element.value),
+                CollectionType::SortedSet => {
+                    let Ok(()) = rmp::encode::write_f64(&mut items, element.score().get());
+                }
+                CollectionType::Set => {}
             }
             count += 1;
             if items.as_slice().len() > max_bytes {
@@ -198,8 +218,8 @@ impl Collection {
         }
         let mut length = rmp::encode::ByteBuf::new();
         let Ok(_) = match self.kind {
-            CollectionType::Hash => rmp::encode::write_map_len(&mut length, count),
-            CollectionType::Set => rmp::encode::write_array_len(&mut length, count),
+            CollectionType::Hash | CollectionType::SortedSet => rmp::encode::write_map_len(&mut length, count),
+            CollectionType::Set | CollectionType::List => rmp::encode::write_array_len(&mut length, count),
         };
         Ok(Some([length.as_slice(), items.as_slice()].concat()))
     }
@@ -221,6 +241,9 @@ impl Collection {
 
     /// Returns the value of an element: the newest, or a number with its increments if one of these is newer.
     fn show(&self, record: &Siblings, old: Option<&Field>) -> Option<Arc<[u8]>> {
+        if self.kind == CollectionType::SortedSet {
+            return record.score_of(|it| self.has(it)).map(|score| score.to_bytes().into());
+        }
         if let ([Sibling { value: Value::String(string), .. }], None) = (record.as_slice(), old) {
             return record.iter().any(|only| self.has(only)).then(|| string.clone().into_bytes());
         }
@@ -244,6 +267,12 @@ impl Collection {
             newest.map(|it| it.value.string().map(|string| string.clone().into_bytes()).unwrap_or_default())
         }
     }
+}
+
+/// Returns the whole name of an element that is shown.
+fn name_of(address: &Name, record: &Siblings) -> Arc<[u8]> {
+    let long = || record.iter().find_map(|sibling| sibling.meta().name.clone());
+    address.short().map(Into::into).or_else(long).unwrap_or_default()
 }
 
 /// Appends bytes as a MessagePack `str` if they are UTF-8, else as a `bin`.

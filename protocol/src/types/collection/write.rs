@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::draft::{ElementChange, ElementChanges, ElementEdit};
+use super::sorted_set::{self, Score};
 use super::{Collection, head};
 use crate::causality::{Hlc, WallMs};
 use crate::types::address::{Name, NameRange};
@@ -42,25 +43,37 @@ impl RemovalBudget {
     }
 }
 
+/// Returns what a record stores of the [value of an element](super::Element::value).
+fn stored_value(kind: CollectionType, bytes: &[u8]) -> Value {
+    match kind {
+        CollectionType::Hash | CollectionType::List => Value::from_bytes(bytes),
+        CollectionType::Set => Value::Member,
+        CollectionType::SortedSet => Value::Score(Score::from_bytes(bytes).unwrap_or(Score::ZERO)),
+    }
+}
+
 impl Rewrite<'_> {
     /// Writes the elements that a transaction changed. `times` are those of the new head.
     pub(in crate::types) fn change_elements(&mut self, changes: ElementChanges, times: &Arc<Meta>) {
         let ElementChanges { kind, continued, elements, .. } = changes;
-        for (address, ElementChange { name, value, edit, stored }) in elements {
+        for (address, ElementChange { name, value, edit, cause, stored }) in elements {
             let is_shown = |it: &Sibling| continued.as_ref().is_some_and(|collection| collection.has(it));
             let (value, replacement) = match edit {
                 ElementEdit::Add(amount) if continued.is_some() => {
                     let own = stored.iter().find(|it| self.next.is_own_part(it) && is_shown(it));
                     let is_replaced =
                         |it: &Sibling| self.next.is_own_part(it) || (!is_shown(it) && it.value != Value::Tombstone);
-                    (Some(self.next.part(own, amount, None)), self.next.replace(&stored, is_replaced))
+                    let part = match own.and_then(|it| it.value.part()) {
+                        Some(part) if kind == CollectionType::SortedSet => sorted_set::part_after(part, amount),
+                        _ => self.next.part(own, amount, None),
+                    };
+                    (Some(part), self.next.replace(&stored, is_replaced))
                 }
                 _ => {
-                    let value = match (edit, kind) {
-                        (ElementEdit::Add(amount), _) => Some(self.next.part(None, amount, None)),
-                        (ElementEdit::Restart(restart), _) => Some(self.next.restarted_part(restart)),
-                        (ElementEdit::Write, CollectionType::Hash) => value.map(|bytes| Value::from_bytes(&bytes)),
-                        (ElementEdit::Write, CollectionType::Set) => value.map(|_| Value::Member),
+                    let value = match edit {
+                        ElementEdit::Add(amount) => Some(self.next.part(None, amount, None)),
+                        ElementEdit::Restart(restart) => Some(self.next.restarted_part(restart)),
+                        ElementEdit::Write => value.map(|bytes| stored_value(kind, &bytes)),
                     };
                     (value, self.next.replace(&stored, |_| true))
                 }
@@ -77,7 +90,7 @@ impl Rewrite<'_> {
                     (Some(Value::Tombstone), Meta { written: self.next.now, resets, over, ..Meta::default() }.shared())
                 }
             };
-            self.push(ElementEntry { name: address, value, replaces, meta }, stored);
+            self.push(ElementEntry { name: address, value, replaces, meta, cause }, stored);
         }
     }
 
@@ -136,7 +149,7 @@ impl Rewrite<'_> {
         let (name, meta) =
             (Name::of_clearing(kind, through, self.next.hlc), Meta { written: through, ..Meta::default() });
         self.push(
-            ElementEntry { name, value: Some(Value::Clearing), replaces: Vec::new(), meta: meta.shared() },
+            ElementEntry { name, value: Some(Value::Clearing), replaces: Vec::new(), meta: meta.shared(), cause: None },
             Siblings::default(),
         );
         through
@@ -146,6 +159,7 @@ impl Rewrite<'_> {
     pub(in crate::types) fn push_removal(&mut self, name: Name, record: Siblings, replacement: Replacement) {
         let Replacement { dots: replaces, resets } = replacement;
         let meta = (!resets.is_empty()).then(|| Meta { written: self.next.now, resets, ..Meta::default() }.into());
-        self.push(ElementEntry { name, value: meta.as_ref().map(|_| Value::Tombstone), replaces, meta }, record);
+        let value = meta.as_ref().map(|_| Value::Tombstone);
+        self.push(ElementEntry { name, value, replaces, meta, cause: None }, record);
     }
 }

@@ -55,6 +55,7 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     if matches!(entry.value, Some(Value::Head(_))) {
         let (name, value) = (Name::new(CollectionType::Hash, b"f"), [Value::Tombstone, "v".into()]);
         entry.elements.push(ElementEntry {
+            cause: None,
             name,
             value: random.choice(value),
             replaces: Vec::new(),

@@ -86,7 +86,7 @@ fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, Ke
 
 /// Describes what a key shows before any end, and its records.
 pub(super) fn describe(records: &dyn KeyStates, key: &str) -> String {
-    let elements = records.elements(key, &NameRange::ALL).flatten();
+    let elements = records.elements(key, &NameRange::all()).flatten();
     let elements =
         elements.map(|(name, record)| (format!("{:?}", &name.as_bytes()[..name.as_bytes().len().min(2)]), record));
     let mut text = format!("{:?}", read(records, key, 0));

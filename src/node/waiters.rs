@@ -1,0 +1,107 @@
+//! Clients that wait for an element of a list or a sorted set. Each key has a queue of them, and only the first may take an
+//! element. The node wakes it when the key has changed, and when the waiter before it has left.
+//!
+//! A waiter enters and takes its element inside a transaction. So it misses no write: an earlier one is part of the state that
+//! it has read, and a later one wakes it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Notify;
+
+use super::{NodeHandle, lock};
+use crate::types::{CollectionType, ElementEntry, Entry, Key};
+
+/// The waiters of one key, by the type that they wait for and by ticket.
+type WaiterQueue = BTreeMap<(CollectionType, u64), Arc<Notify>>;
+
+#[derive(Default)]
+pub(super) struct KeyWaiters {
+    queues: Mutex<HashMap<Key, WaiterQueue>>,
+    next_ticket: AtomicU64,
+}
+
+/// A place in the queues of some keys. It is left on drop.
+pub struct Waiter {
+    waiters: Arc<KeyWaiters>,
+    kind: CollectionType,
+    ticket: u64,
+    keys: Vec<Key>,
+    signal: Arc<Notify>,
+}
+
+fn first(queue: &WaiterQueue, kind: CollectionType) -> Option<(u64, &Notify)> {
+    queue.range((kind, 0)..=(kind, u64::MAX)).next().map(|((_, ticket), signal)| (*ticket, &**signal))
+}
+
+fn wake_first(queue: &WaiterQueue) {
+    CollectionType::ALL.into_iter().filter_map(|kind| first(queue, kind)).for_each(|(_, signal)| signal.notify_one());
+}
+
+impl KeyWaiters {
+    /// Wakes the first waiters of the keys of an op. Even a delete can uncover a list, which a concurrent value had hidden.
+    pub(super) fn changed(&self, entries: &[Entry]) {
+        let queues = lock(&self.queues);
+        let only_pops = |entry: &Entry| !entry.elements.is_empty() && entry.elements.iter().all(ElementEntry::is_pop);
+        let entries = entries.iter().take_while(|_| !queues.is_empty()).filter(|entry| !only_pops(entry));
+        entries.filter_map(|entry| queues.get(&entry.key)).for_each(wake_first);
+    }
+
+    pub(super) fn all_changed(&self) {
+        lock(&self.queues).values().for_each(wake_first);
+    }
+}
+
+impl NodeHandle {
+    /// Returns a waiter that comes after all present ones. It is in no queue until it [enters](Waiter::enter).
+    pub fn waiter(&self, keys: Vec<Key>, kind: CollectionType) -> Waiter {
+        let waiters = self.shared.waiters.clone();
+        let ticket = waiters.next_ticket.fetch_add(1, Ordering::Relaxed);
+        Waiter { waiters, kind, ticket, keys, signal: Arc::default() }
+    }
+
+    /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
+    pub fn has_turn(&self, key: &str, kind: CollectionType, waiter: Option<&Waiter>) -> bool {
+        let first = lock(&self.shared.waiters.queues).get(key).and_then(|queue| Some(first(queue, kind)?.0));
+        first.is_none_or(|first| waiter.is_some_and(|waiter| waiter.ticket <= first))
+    }
+}
+
+impl Waiter {
+    /// Enters the queues of its keys, unless it is in them. A waiter that enters again has its old place.
+    pub fn enter(&self) {
+        let mut queues = lock(&self.waiters.queues);
+        for key in &self.keys {
+            queues.entry(key.clone()).or_default().insert((self.kind, self.ticket), self.signal.clone());
+        }
+    }
+
+    /// Leaves its queues, and gives the turn to the next waiters.
+    pub fn leave(&self) {
+        let mut queues = lock(&self.waiters.queues);
+        for key in &self.keys {
+            let Some(queue) = queues.get_mut(key) else { continue };
+            let was_first = first(queue, self.kind).is_some_and(|(ticket, _)| ticket == self.ticket);
+            queue.remove(&(self.kind, self.ticket));
+            if queue.is_empty() {
+                queues.remove(key);
+            } else if was_first {
+                wake_first(queue);
+            }
+        }
+        let kept = 4 * queues.len().max(64);
+        queues.shrink_to(kept);
+    }
+
+    /// Waits until an element may be there.
+    pub async fn woken(&self) {
+        self.signal.notified().await;
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}

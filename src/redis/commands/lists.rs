@@ -1,0 +1,168 @@
+//! Lists.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::blocking::{self, take_first};
+use super::ordered::{self, Ranks, Removal, take_end};
+use crate::redis::call::Call;
+use crate::redis::error::{Result, SYNTAX, error, wrong_arity};
+use crate::redis::reply::{OK, Reply, check_size};
+use crate::types::CollectionType::List;
+use crate::types::{Element, End, Span};
+
+const ZERO_RANK: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+                         or use negative to start from the end of the list";
+
+fn values(elements: Vec<Element>) -> Reply {
+    Reply::array(elements.into_iter().map(|element| element.value))
+}
+
+fn length(call: &Call, key: &str) -> Result<Reply> {
+    Ok(call.keys.len(key, List)?.cast_signed().into())
+}
+
+/// Returns the end from which a count with this sign begins.
+fn end_of_sign(count: i64) -> End {
+    if count < 0 { End::Last } else { End::First }
+}
+
+pub(super) fn push(call: &mut Call, end: End, creates: bool) -> Result<Reply> {
+    let key = call.key()?;
+    if creates || call.keys.collection(&key, List)?.is_some() {
+        call.args.clone().try_for_each(|value| call.keys.push(&key, end, value))?;
+    }
+    length(call, &key)
+}
+
+pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
+    let key = call.key()?;
+    match if call.args.len() > 1 { Err(wrong_arity(call.name)) } else { call.pop_count() }? {
+        None => Ok(call.keys.pop(&key, List, end)?.map(|element| element.value).into()),
+        Some(_) if call.keys.collection(&key, List)?.is_none() => Ok(Reply::NullArray),
+        Some(count) => Ok(values(ordered::pop(call, &key, List, end, count)?)),
+    }
+}
+
+/// `LMOVE` and `BLMOVE`; with fixed ends, `RPOPLPUSH` and `BRPOPLPUSH`.
+pub(super) fn move_one(call: &mut Call, ends: Option<[End; 2]>, waits: bool) -> Result<Reply> {
+    let (from, to) = (call.key()?, call.key()?);
+    let [taken_at, put_at] = match ends {
+        Some(ends) => ends,
+        None => [take_end(call, List)?, take_end(call, List)?],
+    };
+    let timeout: Option<Duration> = waits.then(|| blocking::timeout(call.bytes()?)).transpose()?;
+    let reply = take_first(call, &[Cow::Borrowed(&*from)], List, timeout, |call, from| {
+        // A list of one element stays as it is, with its expiry.
+        if call.keys.len(&to, List)? == 1 && from == to {
+            return Ok(at(call, from, 0)?.map(|element| element.value).into());
+        }
+        let value = call.keys.pop(from, List, taken_at)?.map(|element| element.value);
+        value.iter().try_for_each(|value| call.keys.push(&to, put_at, value))?;
+        Ok(value.into())
+    });
+    Ok(reply?.unwrap_or(Reply::Null))
+}
+
+fn at(call: &Call, key: &str, index: i64) -> Result<Option<Element>> {
+    Ok(ordered::ranked(call, key, List, Ranks(index, index).within(call.keys.len(key, List)?))?.pop())
+}
+
+pub(super) fn lindex(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    if call.keys.collection(&key, List)?.is_none() {
+        return Ok(Reply::Null);
+    }
+    let index = call.integer()?;
+    Ok(at(call, &key, index)?.map(|element| element.value).into())
+}
+
+pub(super) fn lset(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    call.keys.collection(&key, List)?.ok_or(error("no such key"))?;
+    let (index, value) = (call.integer()?, call.bytes()?);
+    let element = at(call, &key, index)?.ok_or(error("index out of range"))?;
+    call.keys.put_element(&key, List, &element.name, value)?;
+    Ok(OK)
+}
+
+pub(super) fn lrange(call: &mut Call) -> Result<Reply> {
+    let (key, ranks) = (call.key()?, Ranks::take(call)?);
+    Ok(values(ordered::ranked(call, &key, List, ranks.within(call.keys.len(&key, List)?))?))
+}
+
+pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let side = match call.option().as_deref() {
+        Some("before") => End::First,
+        Some("after") => End::Last,
+        _ => return Err(SYNTAX),
+    };
+    let (wanted, value) = (call.bytes()?, call.bytes()?);
+    if call.keys.collection(&key, List)?.is_none() {
+        return Ok(Reply::Integer(0));
+    }
+    let Some((_, pivot)) = matches(call, &key, End::First, wanted, usize::MAX)?.next().transpose()? else {
+        return Ok(Reply::Integer(-1));
+    };
+    call.keys.insert(&key, &pivot, side, value)?;
+    length(call, &key)
+}
+
+/// Iterates over the elements with a value among the `searched` at one end, each with its distance from that end.
+fn matches<'a>(
+    call: &'a Call,
+    key: &str,
+    from: End,
+    wanted: &'a [u8],
+    searched: usize,
+) -> Result<impl Iterator<Item = Result<(u64, Element)>> + 'a> {
+    let elements = (0..).zip(call.keys.span(key, &Span::all(List), from)?.take(searched));
+    let checked = elements.map(|(distance, element)| call.check_duration().and(Ok((distance, element?))));
+    Ok(checked.filter(move |found| found.as_ref().map_or(true, |(_, element)| *element.value == *wanted)))
+}
+
+pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
+    let (key, wanted) = (call.key()?, call.bytes()?);
+    let (mut rank, mut count, mut searched) = (1, None, 0);
+    while let Some(option) = call.option() {
+        match &option[..] {
+            "rank" => {
+                rank = Some(call.integer_between(-i64::MAX, i64::MAX)?).filter(|it| *it != 0).ok_or(error(ZERO_RANK))?
+            }
+            "count" => count = Some(call.at_least(0, "COUNT can't be negative")?),
+            "maxlen" => searched = call.at_least(0, "MAXLEN can't be negative")?,
+            _ => return Err(SYNTAX),
+        }
+    }
+    let or_all = |count: u64| if count == 0 { usize::MAX } else { count as usize };
+    let (from, length, mut indexes) = (end_of_sign(rank), call.keys.len(&key, List)?, Vec::new());
+    for (nth, found) in (1..).zip(matches(call, &key, from, wanted, or_all(searched))?) {
+        let (distance, _) = found?;
+        check_size(indexes.len() * size_of::<Reply>(), call.server.options.limits.answer_bytes)?;
+        let index = if from == End::First { distance } else { length.saturating_sub(distance + 1) };
+        indexes.extend((nth >= rank.unsigned_abs()).then_some(index.cast_signed()));
+        if indexes.len() == count.map_or(1, or_all) {
+            break;
+        }
+    }
+    Ok(if count.is_some() { Reply::array(indexes) } else { indexes.pop().into() })
+}
+
+pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
+    let (key, count, value) = (call.key()?, call.integer()?, call.bytes()?);
+    let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
+    let removal = Removal { from: end_of_sign(count), most, value: Some(value), cause: None };
+    Ok(removal.run(call, &key, |_| Ok(vec![Span::all(List)]))?.cast_signed().into())
+}
+
+pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
+    let (key, ranks) = (call.key()?, Ranks::take(call)?);
+    let outside = |call: &Call| {
+        let length = call.keys.len(&key, List)?;
+        let kept = Some(ranks.within(length)).filter(|kept| !kept.is_empty()).unwrap_or(0..0);
+        let spans = [0..kept.start, kept.end..length].map(|ranks| ordered::span_of(call, &key, List, ranks));
+        spans.into_iter().filter_map(Result::transpose).collect()
+    };
+    Removal::TRIM.run(call, &key, outside).map(|_| OK)
+}

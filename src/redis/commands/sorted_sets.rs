@@ -1,0 +1,389 @@
+//! Sorted sets.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::elements::{self, ElementList};
+use super::ordered::{self, Ranks, Removal};
+use super::sets::SetOperation;
+use crate::redis::call::Call;
+use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
+use crate::redis::numbers::{double, integer, lenient_double};
+use crate::redis::reply::{Reply, Resp, check_size};
+use crate::security::auth::Scope;
+use crate::types::CollectionType::{self, Set, SortedSet};
+use crate::types::{Element, End, KeyspaceError, Name, NameRange, Score, Span};
+
+/// The memory of a member of a union, without its name.
+const MEMBER_BYTES: usize = 16;
+
+#[derive(Default)]
+struct AddFlags {
+    only_new: bool,
+    only_existing: bool,
+    only_greater: bool,
+    only_less: bool,
+    counts_changed: bool,
+    increments: bool,
+}
+
+impl AddFlags {
+    fn take(call: &mut Call, increments: bool) -> Result<Self> {
+        let mut flags = Self { increments, ..Self::default() };
+        while let Some(word) = call.args.clone().next().filter(|word| word.first().is_some_and(u8::is_ascii_alphabetic))
+        {
+            *match &word.to_ascii_lowercase()[..] {
+                b"nx" => &mut flags.only_new,
+                b"xx" => &mut flags.only_existing,
+                b"gt" => &mut flags.only_greater,
+                b"lt" => &mut flags.only_less,
+                b"ch" => &mut flags.counts_changed,
+                b"incr" => &mut flags.increments,
+                _ => break,
+            } = true;
+            call.args.next();
+        }
+        let conditions = [flags.only_new, flags.only_greater, flags.only_less];
+        match call.args.len() {
+            words if words == 0 || words % 2 == 1 => Err(SYNTAX),
+            _ if flags.only_new && flags.only_existing => {
+                Err(error("XX and NX options at the same time are not compatible"))
+            }
+            _ if conditions.into_iter().filter(|is_set| *is_set).count() > 1 => {
+                Err(error("GT, LT, and/or NX options at the same time are not compatible"))
+            }
+            3.. if flags.increments => Err(error("INCR option supports a single increment-element pair")),
+            _ => Ok(flags),
+        }
+    }
+
+    /// Returns the score that a member gets, unless a flag keeps it as it is.
+    fn new_score(&self, old: Option<Score>, number: f64) -> Result<Option<Score>> {
+        if if old.is_some() { self.only_new } else { self.only_existing } {
+            return Ok(None);
+        }
+        let sum = number + old.filter(|_| self.increments).map_or(0.0, Score::get);
+        let new = Score::new(sum).ok_or(error("resulting score is not a number (NaN)"))?;
+        let is_refused = old.is_some_and(|old| (self.only_greater && new <= old) || (self.only_less && new >= old));
+        Ok((!is_refused).then_some(new))
+    }
+
+    fn needs_old_score(&self) -> bool {
+        self.only_new || self.only_existing || self.only_greater || self.only_less || self.counts_changed
+    }
+}
+
+/// `ZADD`; if it `increments`, `ZINCRBY`.
+pub(super) fn add(call: &mut Call, increments: bool) -> Result<Reply> {
+    let (key, flags) = (call.key()?, AddFlags::take(call, increments)?);
+    let numbers = call.pairs()?.map(|(number, _)| double(number).ok_or(NOT_A_FLOAT)).collect::<Result<Vec<_>>>()?;
+    if flags.increments {
+        call.require(Scope::Read)?;
+    }
+    let mut counted = 0_usize;
+    for (number, (_, member)) in numbers.into_iter().zip(call.pairs()?) {
+        let old = if flags.increments || flags.needs_old_score() { call.keys.score(&key, member)? } else { None };
+        let new = flags.new_score(old, number)?;
+        if flags.increments {
+            new.into_iter().try_for_each(|sum| call.keys.raise_score(&key, member, sum))?;
+            return Ok(new.into());
+        }
+        if let Some(score) = new {
+            counted += usize::from(call.keys.put_score(&key, member, score)? || (flags.counts_changed && new != old));
+        }
+    }
+    Ok(counted.into())
+}
+
+pub(super) fn zscore(call: &mut Call) -> Result<Reply> {
+    let (key, member) = (call.key()?, call.bytes()?);
+    Ok(call.keys.score(&key, member)?.into())
+}
+
+pub(super) fn zmscore(call: &mut Call) -> Result<Reply> {
+    elements::look_up(call, SortedSet, |value| value.as_deref().and_then(Score::from_bytes).into())
+}
+
+pub(super) fn rank(call: &mut Call, from: End) -> Result<Reply> {
+    let (key, member) = (call.key()?, call.bytes()?);
+    let (rank, last) = (call.keys.rank(&key, SortedSet, member)?, call.keys.len(&key, SortedSet)?.saturating_sub(1));
+    Ok(rank.map(|rank| if from == End::First { rank } else { last.saturating_sub(rank) }.cast_signed()).into())
+}
+
+pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
+    let key = call.key()?;
+    let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
+    call.keys.collection(&key, SortedSet)?;
+    let popped = ordered::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
+    Ok(elements::listed(popped, true, if count.is_some() { call.session.resp } else { Resp::Two }))
+}
+
+/// What the bounds of a range are.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum RangeBy {
+    Rank,
+    Score,
+    Name,
+}
+
+/// Parses the bounds of a range by score or by name.
+fn span(by: RangeBy, min: &[u8], max: &[u8]) -> Result<Span> {
+    if by == RangeBy::Score {
+        let bound = |text: &[u8], widest: f64| {
+            let number = text.strip_prefix(b"(").unwrap_or(text);
+            let score = lenient_double(number).and_then(Score::new).ok_or(error("min or max is not a float"))?;
+            Result::<_>::Ok(match number.len() < text.len() {
+                true => Bound::Excluded(score),
+                false if score.get() == widest => Bound::Unbounded,
+                false => Bound::Included(score),
+            })
+        };
+        return Ok(Span::of_scores(bound(min, f64::NEG_INFINITY)?, bound(max, f64::INFINITY)?));
+    }
+    let [start, end] = [min, max].map(|text| match text {
+        b"-" | b"+" => Ok(Bound::Unbounded),
+        [b'[', name @ ..] => Ok(Bound::Included(name)),
+        [b'(', name @ ..] => Ok(Bound::Excluded(name)),
+        _ => Err(error("min or max not valid string range item")),
+    });
+    let (start, end) = (start?, end?);
+    Ok(Span::of_names(start, if min == b"+" || max == b"-" { Bound::Excluded(b"") } else { end }))
+}
+
+/// `ZCOUNT` and `ZLEXCOUNT`.
+pub(super) fn count(call: &mut Call, by: RangeBy) -> Result<Reply> {
+    let (key, span) = (call.key()?, span(by, call.bytes()?, call.bytes()?)?);
+    if span.is_all() {
+        return Ok(call.keys.len(&key, SortedSet)?.cast_signed().into());
+    }
+    let mut members = call.keys.span(&key, &span, End::First)?;
+    members
+        .try_fold(0, |count, member| member.map_err(Into::into).and(call.check_duration()).map(|()| count + 1))
+        .map(Reply::Integer)
+}
+
+/// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`.
+pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
+    let key = call.key()?;
+    let removed = if by == RangeBy::Rank {
+        let ranks = Ranks::take(call)?;
+        let find = |call: &Call| ordered::span_of(call, &key, SortedSet, ranks.within(call.keys.len(&key, SortedSet)?));
+        Removal::TRIM.run(call, &key, |call| find(call).map(Vec::from_iter))
+    } else {
+        let span = span(by, call.bytes()?, call.bytes()?)?;
+        Removal::TRIM.run(call, &key, |_| Ok(vec![span]))
+    };
+    Ok(removed?.cast_signed().into())
+}
+
+/// Takes the key, the bounds and the options of a range. Returns its members, and whether their scores are wanted. `fixed` has
+/// the options that are part of the command's name.
+fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<(Vec<Element>, bool)> {
+    let (key, start, stop) = (call.key()?, call.bytes()?, call.bytes()?);
+    let ((mut by, mut from), mut with_scores, mut offset, mut limit) = (fixed.unzip(), false, 0, -1);
+    while let Some(option) = call.option() {
+        match &option[..] {
+            "withscores" if !stores => with_scores = true,
+            "limit" if call.args.len() >= 2 => (offset, limit) = (call.integer()?, call.integer()?),
+            "rev" if from.is_none() => from = Some(End::Last),
+            "byscore" if by.is_none() => by = Some(RangeBy::Score),
+            "bylex" if by.is_none() => by = Some(RangeBy::Name),
+            _ => return Err(SYNTAX),
+        }
+    }
+    let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(End::First));
+    let members = match by {
+        RangeBy::Rank if limit != -1 => {
+            return Err(error("syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"));
+        }
+        RangeBy::Name if with_scores => {
+            return Err(error("syntax error, WITHSCORES not supported in combination with BYLEX"));
+        }
+        RangeBy::Rank => {
+            let (start, stop) = integer(start).zip(integer(stop)).ok_or(NOT_AN_INTEGER)?;
+            by_rank(call, &key, Ranks(start, stop), from)?
+        }
+        _ => {
+            let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
+            let mut members = call.keys.span(&key, &span, from)?;
+            members.by_ref().take(usize::try_from(offset).unwrap_or(0)).try_for_each(|it| it.map(drop))?;
+            let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
+            ElementList::of(call, members.take(limit))?
+        }
+    };
+    Ok((members, with_scores))
+}
+
+fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End) -> Result<Vec<Element>> {
+    let length = call.keys.len(key, SortedSet)?;
+    let ranks = ranks.within(length);
+    if from == End::First {
+        return ordered::ranked(call, key, SortedSet, ranks);
+    }
+    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start)?;
+    members.reverse();
+    Ok(members)
+}
+
+/// `ZRANGE` and its older forms.
+pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Reply> {
+    let (members, with_scores) = take_range(call, fixed, false)?;
+    Ok(elements::listed(members, with_scores, call.session.resp))
+}
+
+pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
+    let (key, (members, _)) = (call.key()?, take_range(call, None, true)?);
+    store(call, &key, &members)
+}
+
+fn store(call: &mut Call, key: &str, members: &[Element]) -> Result<Reply> {
+    call.keys.delete(key)?;
+    for member in members {
+        call.keys.put_score(key, &member.name, member.score())?;
+    }
+    Ok(members.len().into())
+}
+
+/// What a union, an intersection or a difference does with its result.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Output {
+    Reply,
+    Store,
+    Count,
+}
+
+/// An input of a union, an intersection or a difference. The members of a plain set have the score 1.
+struct Operand<'a> {
+    key: Cow<'a, str>,
+    kind: CollectionType,
+    length: u64,
+    weight: f64,
+}
+
+impl<'a> Operand<'a> {
+    fn new(call: &Call, key: Cow<'a, str>) -> Result<Self> {
+        let kind =
+            if call.keys.collection(&key, SortedSet).err() == Some(KeyspaceError::WrongType) { Set } else { SortedSet };
+        Ok(Self { length: call.keys.len(&key, kind)?, key, kind, weight: 1.0 })
+    }
+
+    fn weighted(&self, value: &[u8]) -> f64 {
+        self.weight * Score::from_bytes(value).map_or(1.0, Score::get)
+    }
+}
+
+struct Combination<'a> {
+    operation: SetOperation,
+    operands: Vec<Operand<'a>>,
+    aggregate: fn(f64, f64) -> f64,
+    with_scores: bool,
+    /// 0 for none.
+    limit: u64,
+}
+
+/// Infinities that cancel each other, or that have the weight 0, give 0.
+fn or_zero(number: f64) -> f64 {
+    if number.is_nan() { 0.0 } else { number }
+}
+
+impl<'a> Combination<'a> {
+    fn take(call: &mut Call<'a, '_>, operation: SetOperation, output: Output) -> Result<Self> {
+        let count = u64::try_from(call.integer()?).ok().filter(|count| *count > 0);
+        let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.name))?;
+        let operands = call.next_keys(count)?.into_iter().map(|key| Operand::new(call, key)).collect::<Result<_>>()?;
+        let sum: fn(f64, f64) -> f64 = |one, other| or_zero(one + other);
+        let mut all = Self { operation, operands, aggregate: sum, with_scores: false, limit: 0 };
+        let has_scores = operation != SetOperation::Difference && output != Output::Count;
+        while let Some(option) = call.option() {
+            match &option[..] {
+                "weights" if has_scores && call.args.len() >= all.operands.len() => {
+                    for operand in &mut all.operands {
+                        operand.weight = double(call.bytes()?).ok_or(error("weight value is not a float"))?;
+                    }
+                }
+                "aggregate" if has_scores => {
+                    all.aggregate = match call.option().as_deref() {
+                        Some("sum") => sum,
+                        Some("min") => f64::min,
+                        Some("max") => f64::max,
+                        _ => return Err(SYNTAX),
+                    }
+                }
+                "withscores" if output == Output::Reply => all.with_scores = true,
+                "limit" if output == Output::Count => all.limit = call.at_least(0, "LIMIT can't be negative")?,
+                _ => return Err(SYNTAX),
+            }
+        }
+        // An intersection walks over the smallest. Redis also adds the scores in this order.
+        if operation != SetOperation::Difference {
+            all.operands.sort_by_key(|operand| operand.length);
+        }
+        Ok(all)
+    }
+
+    /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union comes once for each
+    /// operand that has it.
+    fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
+        let (walked, others) =
+            self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
+        for operand in walked {
+            'members: for member in call.keys.elements(&operand.key, operand.kind, &NameRange::of(operand.kind))? {
+                call.check_duration()?;
+                let Element { name, value, .. } = member?;
+                let mut score = or_zero(operand.weighted(&value));
+                for other in others {
+                    match (call.keys.element(&other.key, other.kind, &name)?, self.operation) {
+                        (Some(value), SetOperation::Intersection) => {
+                            score = (self.aggregate)(score, other.weighted(&value))
+                        }
+                        (None, SetOperation::Difference) => {}
+                        _ => continue 'members,
+                    }
+                }
+                if !take(name, score)? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the result in the order of its scores, unless it is too large for a reply.
+    fn result(&self, call: &Call) -> Result<Vec<Element>> {
+        let (mut scores, mut bytes) = (BTreeMap::new(), 0);
+        self.walk(call, |name, score| {
+            check_size(bytes, call.server.options.limits.answer_bytes)?;
+            bytes += if scores.contains_key(&name) { 0 } else { MEMBER_BYTES + name.len() };
+            scores.entry(name).and_modify(|earlier| *earlier = (self.aggregate)(*earlier, score)).or_insert(score);
+            Ok(true)
+        })?;
+        let member = |(name, score): (Arc<[u8]>, f64)| {
+            let value = Score::new(score).unwrap_or(Score::ZERO).to_bytes().into();
+            Element { address: Name::new(SortedSet, &name), name, value }
+        };
+        let mut members: Vec<_> = scores.into_iter().map(member).collect();
+        members.sort_by_key(Element::score);
+        Ok(members)
+    }
+}
+
+/// `ZUNION`, `ZINTER` and `ZDIFF`, their `…STORE` forms, and `ZINTERCARD`.
+pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) -> Result<Reply> {
+    let target = (output == Output::Store).then(|| call.key()).transpose()?;
+    let combination = Combination::take(call, operation, output)?;
+    if output == Output::Count {
+        let mut found = 0;
+        combination.walk(call, |_, _| {
+            found += 1;
+            Ok(found != combination.limit)
+        })?;
+        return Ok(found.cast_signed().into());
+    }
+    let members = combination.result(call)?;
+    match target {
+        Some(key) => store(call, &key, &members),
+        None => Ok(elements::listed(members, combination.with_scores, call.session.resp)),
+    }
+}
