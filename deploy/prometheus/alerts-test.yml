@@ -425,3 +425,18 @@ tests:
             exp_annotations:
               summary: "a can't remove expired values"
               runbook: docs/alerts.md#causewayremovalstalled
+
+  - name: one job that two nodes have popped
+    interval: 1m
+    input_series:
+      - {series: 'causeway_double_pops_total{instance="a"}', values: '0x5 1x30'}
+    alert_rule_test:
+      - {alertname: CausewayDoublePops, eval_time: 5m}
+      - alertname: CausewayDoublePops
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "Consumers at a and at another node got the same jobs"
+              runbook: docs/alerts.md#causewaydoublepops
+      - {alertname: CausewayDoublePops, eval_time: 25m}

@@ -189,6 +189,13 @@ groups:
           summary: "{{ $labels.instance }} can't remove expired values"
           runbook: docs/alerts.md#causewayremovalstalled
 
+      - alert: CausewayDoublePops
+        expr: increase(causeway_double_pops_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
+          runbook: docs/alerts.md#causewaydoublepops
+
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
         labels: {severity: warning}

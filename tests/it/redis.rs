@@ -1,6 +1,7 @@
 //! The Redis protocol.
 
 mod access;
+mod blocking;
 pub(crate) mod client;
 mod cluster;
 mod collections;
@@ -17,6 +18,7 @@ mod info;
 mod key_names;
 mod limiters;
 mod node;
+mod ordered;
 mod pubsub;
 mod repeats;
 mod scripts;

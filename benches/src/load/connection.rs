@@ -135,6 +135,15 @@ fn resp_head(bytes: &[u8]) -> io::Result<Option<Answer>> {
     let answer = |status, body, tail| Ok(Some(Answer { status, body, head: end + 1, tail }));
     match line {
         [b'+' | b':', ..] => answer(200, 0, 0),
+        [b'*', count @ ..] => {
+            // A whole array counts as the head.
+            let mut head = end + 1;
+            for _ in 0..number(count).ok_or(ErrorKind::InvalidData)? {
+                let Some(item) = resp_head(bytes.get(head..).unwrap_or_default())? else { return Ok(None) };
+                head += item.head + item.body + item.tail;
+            }
+            Ok((head <= bytes.len()).then_some(Answer { status: 200, body: 0, head, tail: 0 }))
+        }
         b"$-1" => answer(404, 0, 0),
         [b'$', length @ ..] => answer(200, number(length).ok_or(ErrorKind::InvalidData)?, 2),
         _ => Err(io::Error::other(String::from_utf8_lossy(line).into_owned())),
@@ -165,6 +174,9 @@ mod tests {
         assert_eq!(resp_head(b"$-1\r\n").unwrap(), Some(Answer { status: 404, body: 0, head: 5, tail: 0 }));
         assert_eq!(resp_head(b"$3\r\nab").unwrap(), Some(Answer { status: 200, body: 3, head: 4, tail: 2 }));
         assert_eq!(resp_head(b"$3").unwrap(), None);
+        let array = b"*2\r\n$1\r\na\r\n:1\r\n";
+        assert_eq!(resp_head(array).unwrap(), Some(Answer { status: 200, body: 0, head: 15, tail: 0 }));
+        assert!((0..array.len()).all(|length| resp_head(&array[..length]).unwrap().is_none()));
         assert!(resp_head(b"-ERR no\r\n").is_err());
     }
 }

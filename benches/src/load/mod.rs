@@ -33,7 +33,7 @@ pub struct Request {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Right {
-    /// The HTTP status. For Redis, 200 stands for `OK`, a number or a value, and 404 for a missing key.
+    /// The HTTP status. For Redis, 200 stands for `OK`, a number, a value or an array, and 404 for a missing key.
     pub status: u16,
     /// The length of the body, if it is known.
     pub body: Option<usize>,

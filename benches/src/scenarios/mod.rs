@@ -10,6 +10,7 @@ mod keys;
 mod latency;
 mod messages;
 mod nodes;
+mod ordered;
 mod overload;
 mod reads;
 mod resp;
@@ -36,11 +37,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "writes", about: "1 to 256 clients write one key a request", run: writes::single },
     Scenario { name: "many", about: "100 keys a request, new ones and existing ones", run: writes::many },
     Scenario { name: "mixed", about: "64 clients read 95 times and write 5 times in 100", run: writes::mixed },
-    Scenario {
-        name: "redis",
-        about: "redis-benchmark: strings, counters, hashes, sets and scripts",
-        run: resp::run_all,
-    },
+    Scenario { name: "redis", about: "redis-benchmark: all data types, and scripts", run: resp::run_all },
     Scenario {
         name: "messages",
         about: "deliveries to 1,000 subscribers; the delay between nodes",
@@ -50,6 +47,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "collections",
         about: "a hash and a set of a million elements: writes, DEL, expiry",
         run: collections::run_all,
+    },
+    Scenario {
+        name: "ordered",
+        about: "a sorted set of a million members; a queue after ten million jobs",
+        run: ordered::run_all,
     },
     Scenario { name: "nodes", about: "writes on one or all of three nodes, until all have them", run: nodes::run_all },
     Scenario { name: "latency", about: "from acknowledgement to visible on another node", run: latency::run_all },

@@ -77,6 +77,10 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for load in small_keys(few).iter().chain(&large_keys(many)) {
         compare(bench, &systems, load, CLIENTS)?;
     }
+    for load in sorted_sets(few, many) {
+        compare(bench, &systems, &load, CLIENTS)?;
+    }
+    compare_queues(bench, &systems)?;
     for (name, script) in LIMITERS {
         compare(bench, &systems, &limiter(&systems[0], name, script, few)?, CLIENTS)?;
     }
@@ -140,6 +144,40 @@ fn large_keys(elements: u64) -> [RespLoad; 3] {
     ]
 }
 
+/// Nearly every `ZADD` changes the score of an existing member.
+fn sorted_sets(keys: u64, members: u64) -> [RespLoad; 2] {
+    [
+        RespLoad {
+            name: "ZADD on many sorted sets".to_owned(),
+            command: format!("ZADD zset:{RANDOM} {RANDOM} member3"),
+            range: keys,
+            fill: ((0..10).fold(format!("ZADD zset:000{KEY}"), |text, it| format!("{text} {it} member{it}")), keys),
+        },
+        RespLoad {
+            name: "ZADD on one large sorted set".to_owned(),
+            command: format!("ZADD zset {RANDOM} {RANDOM}"),
+            range: members,
+            fill: (format!("ZADD zset{}", format!(" 0 000{KEY}").repeat(100)), members),
+        },
+    ]
+}
+
+fn compare_queues(bench: &mut Bench, systems: &[System]) -> Result<()> {
+    /// No system pops more in a second.
+    const MAX_POPS: f64 = 200_000.0;
+    let push = format!("LPUSH queue {}", changing_value());
+    let load =
+        RespLoad { name: "LPUSH on one list".to_owned(), command: push.clone(), range: 1_000_000, fill: (push, 1) };
+    compare(bench, systems, &load, CLIENTS)?;
+    let jobs = (MAX_POPS * bench.options.seconds) as u64 * bench.options.rounds as u64 + 10 * TRIAL_REQUESTS;
+    let fill = (format!("LPUSH jobs{}", format!(" {}{KEY}", "v".repeat(32 - KEY.len())).repeat(100)), jobs);
+    let load = RespLoad { name: "RPOP on one list".to_owned(), command: "RPOP jobs".to_owned(), range: 1, fill };
+    // A pop from an empty list writes nothing.
+    compare(bench, systems, &load, CLIENTS)?
+        .into_iter()
+        .try_for_each(|port| redis::expect_number(port, "EXISTS jobs", 1))
+}
+
 /// `node` tells the script's hash, which is the same on all systems.
 fn limiter(node: &System, name: &str, script: &str, keys: u64) -> Result<RespLoad> {
     // Spaces would separate the words of the command.
@@ -153,13 +191,14 @@ fn limiter(node: &System, name: &str, script: &str, keys: u64) -> Result<RespLoa
     })
 }
 
-fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: RespClients) -> Result<()> {
+/// Returns the ports of the systems that took part.
+fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: RespClients) -> Result<Vec<u16>> {
     let case = match clients {
         RespClients { connections, pipeline: 1 } => format!("{} by {connections} clients", load.name),
         RespClients { connections, pipeline } => format!("{} by {connections} pipelines of {pipeline}", load.name),
     };
     if !bench.wants(&case) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut entrants = Vec::new();
     for system in systems {
@@ -182,8 +221,9 @@ fn compare(bench: &mut Bench, systems: &[System], load: &RespLoad, clients: Resp
             settle(bench, &system.ids())?;
         }
     }
-    bench.report.compare(&case, entrants.into_iter().map(|(_, _, row)| row).collect());
-    Ok(())
+    let (ports, rows) = entrants.into_iter().map(|(system, _, row)| (system.ports[0], row)).unzip();
+    bench.report.compare(&case, rows);
+    Ok(ports)
 }
 
 /// Adds one round to a row, and returns the requests per second.

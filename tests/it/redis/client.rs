@@ -1,7 +1,7 @@
 //! A blocking client whose framing is that of the crate `redis-protocol`.
 //!
 //! Commands are text, with blanks between words and `; ` between commands. Replies are JSON. A status begins with `+`,
-//! an error with `-`, and verbatim text with `=`. The null of RESP3 is `"_"`, and a null array is `"*-1"`.
+//! an error with `-`, a double with `,`, and verbatim text with `=`. The null of RESP3 is `"_"`, and a null array is `"*-1"`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -175,6 +175,7 @@ fn from_resp3(frame: Frame3) -> Value {
         Frame3::SimpleString { data, .. } => text("+", data),
         Frame3::SimpleError { data, .. } => text("-", data.into()),
         Frame3::Number { data, .. } => data.into(),
+        Frame3::Double { data, .. } => format!(",{data}").into(),
         Frame3::BlobString { data, .. } => text("", data),
         Frame3::VerbatimString { data, .. } => text("=", data),
         Frame3::Array { data, .. } => data.into_iter().map(from_resp3).collect(),

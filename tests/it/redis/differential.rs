@@ -19,9 +19,9 @@ use super::info::{clients, info};
 use crate::support::random::Random;
 use crate::support::{PATIENCE, free_ports, until};
 
-const COMMANDS: usize = 100_000;
+const COMMANDS: usize = 200_000;
 const MAX_DIFFERENCES: usize = 20;
-const ROUNDS: usize = 20;
+const ROUNDS: usize = 40;
 
 struct Servers {
     node: RedisNode,
@@ -72,7 +72,7 @@ fn shape(reply: &Value) -> Value {
     match reply {
         Value::Array(items) => items.iter().map(shape).collect(),
         Value::Object(pairs) => pairs.iter().map(|(name, value)| (name, shape(value))).collect(),
-        Value::String(text) if text != "_" => json!(text.starts_with('=')),
+        Value::String(text) if text != "_" => json!(text.starts_with(['=', ','])),
         Value::Number(_) => json!(0),
         null => null.clone(),
     }
@@ -88,8 +88,10 @@ fn normalized(command: &str, reply: &Value) -> Value {
         }
         "hgetall" => json!([shape(reply), sorted(reply, 2)]),
         "scan" | "sscan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
-        "hscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
-        "hrandfield" | "srandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => shape(reply),
+        "hscan" | "zscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
+        "hrandfield" | "srandmember" | "zrandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => {
+            shape(reply)
+        }
         "client" if reply.is_number() => shape(reply),
         _ => reply.clone(),
     }

@@ -64,6 +64,26 @@ pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
     ("SPOP u", "srem u", Some("spop u")),
     ("SET u 1", "set u", None),
     ("DEL s t", "del s, del t", None),
+    ("RPUSH l a b c d e", "new l, rpush l", None),
+    ("LPUSH l f", "lpush l", None),
+    ("LINSERT l AFTER a g", "linsert l", None),
+    ("LSET l 0 h", "lset l", None),
+    ("LPOP l", "lpop l", None),
+    ("BRPOP l 0", "rpop l", None),
+    ("LREM l 0 g", "lrem l", None),
+    ("MULTI; LPUSH l i; LTRIM l 0 2; EXEC", "lpush l, ltrim l", None),
+    ("LTRIM l 0 9", "", Some("ltrim l")),
+    ("LMOVE l m LEFT RIGHT", "lpop l, new m, rpush m", Some("new m, rpush m, lpop l")),
+    ("LPOP m", "del m", Some("lpop m, del m")),
+    ("ZADD z 1 a 2 b 3 c 4 d 5 e", "new z, zadd z", None),
+    ("ZADD z 1 a", "zadd z", Some("")),
+    ("ZADD z GT 0 a", "", None),
+    ("ZINCRBY z 0.5 a", "zincr z", None),
+    ("ZPOPMIN z", "zpopmin z", None),
+    ("ZPOPMAX z", "zpopmax z", None),
+    ("ZREM z b", "zrem z", None),
+    ("ZREMRANGEBYSCORE z 0 3", "zrem z", Some("zremrangebyscore z")),
+    ("DEL l z", "del l, del z", None),
     ("FLUSHDB", "del u", Some("")),
 ];
 
@@ -116,17 +136,19 @@ async fn events_name_the_effect_of_commands() {
 
 #[tokio::test]
 async fn each_change_by_random_commands_has_an_event() {
-    const KEYS: [&str; 7] = ["a", "b", "ab", "s", "t", "u", "float"];
+    const KEYS: [&str; 11] = ["a", "b", "ab", "s", "t", "u", "float", "l", "m", "y", "z"];
     let node = RedisNode::start(&ALL_EVENTS).await;
     let (mut listener, mut writer) = (Listener::connect(node.port), node.client());
     let read = |client: &mut Client| {
         KEYS.map(|key| {
-            client.pipeline(&format!("EXISTS {key}; PEXPIRETIME {key}; GET {key}; HGETALL {key}; SMEMBERS {key}"))
+            let reads =
+                "EXISTS #; PEXPIRETIME #; GET #; HGETALL #; SMEMBERS #; LRANGE # 0 -1; ZRANGE # 0 -1 WITHSCORES";
+            client.pipeline(&reads.replace('#', key))
         })
     };
     let (mut generator, mut known) = (Generator::new(Random::seed("events")), BTreeSet::new());
     let mut before = read(&mut listener.client);
-    for _ in 0..300 {
+    for _ in 0..600 {
         let commands = generator.commands().join("; ") + "; RESET";
         writer.pipeline(&commands);
         let (events, after) = (listener.events_of("PING"), read(&mut listener.client));

@@ -211,7 +211,7 @@ fn written(reply: &Value) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_examples_hold() {
     let examples: Vec<_> = Example::all().into_iter().filter(|example| !example.sets_clocks()).collect();
-    assert!(examples.len() >= 16, "{}", examples.len());
+    assert!(examples.len() >= 24, "{}", examples.len());
     ExampleRun::new(cluster(&[]).await, None).run(&examples).await;
 }
 

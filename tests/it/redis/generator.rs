@@ -33,6 +33,34 @@ const FORMS: &str = "
 /// Commands that never follow a `WATCH`. If they add a member that exists, only the node takes that for a change.
 const ADDING_FORMS: &str = "sadd G E [E], sadd G E E E [E], sadd G E, smove G G E";
 
+/// The commands of lists and sorted sets. Some of them, too, differ in what `WATCH` takes for a change. All members of `names`
+/// have the same score, because Redis promises no order of names otherwise.
+const ORDERED_FORMS: &str = "
+    lpush|rpush L E [E], lpush|rpush L E E E [E], rpush L E E [E], lpushx|rpushx L E [E], lpop|rpop L, lpop|rpop L I,
+    lmpop 1+L|2+L+L|0+L|3+L|x+L left|right|left|min [count+I], lmove L L left|right|right|up left|right, rpoplpush L L,
+    llen L, lindex L I, lrange L I I, lrange L 0 -1, lset L I E, linsert L before|after|after|at E E, lrem L I E,
+    linsert L before|after a|b E, ltrim L I I, ltrim L 0|1 -1|-2|3, lpos L E [rank+I|count+I|maxlen+I],
+    rename|renamenx L L, copy L L [replace|db+D], move L D, expire L S, type|ttl|del L,
+    zadd Z C E [C+E], zadd Z C E C E C E [C+E], zadd Z [nx|xx|gt|lt|ch|incr] C E, zadd Z ch|gt|lt|xx C E C E,
+    zincrby Z C E, zincrby Z C a|b, zrem Z E [E], zcard Z, zscore|zrank|zrevrank Z E, zmscore Z E [E], zcount Z B B,
+    zrange|zrevrange Z I I [withscores|withscores|rev|limit+I+I], zrange Z 0 -1 withscores,
+    zrangebyscore|zrevrangebyscore Z B B [withscores|limit+I+I|withscores|rev], zrange Z B B byscore [rev|withscores|limit+I+I],
+    zrangestore Z Z I I [rev|rev|withscores], zrangestore Z Z B B byscore [rev|limit+I+I],
+    zremrangebyrank Z I I, zremrangebyscore Z B B, zpopmin|zpopmax Z, zpopmin|zpopmax Z I,
+    zmpop 1+Z|2+Z+Z|0+Z|3+Z min|max|max|left [count+I], zrandmember Z, zrandmember Z 0|1|99|-3|x [withscores],
+    zscan Z 0|0|x count 999 [match+P|count+0], zintercard 1+Z|2+Z+Z|2+Z+G|0+Z|9+Z [limit+I|withscores],
+    zunion|zinter|zdiff 1+Z|2+Z+Z|2+Z+G|3+Z+Z+Z|0+Z|x+Z [withscores|withscores|aggregate+min|aggregate+max|aggregate+x],
+    zunion|zinter 2 Z Z|G weights C C [withscores|aggregate+min|aggregate+max|aggregate+sum] withscores,
+    zunionstore|zinterstore|zdiffstore Z 1+Z|2+Z+Z|2+Z+G|0+Z [weights+C+C|aggregate+max|withscores],
+    rename|renamenx Z Z, copy Z Z [replace|db+D], move Z D, expire Z S, type|ttl|del Z,
+    zadd names 0 E 0 E [0+E], zrangebylex|zrevrangebylex names A A [limit+I+I|limit+I+I|withscores], zlexcount names A A,
+    zrange names A A bylex [rev|limit+I+I|byscore], zremrangebylex names A A, zrangestore Z names A A bylex [rev]";
+
+/// Commands that would wait outside a transaction.
+const BLOCKING_FORMS: &str = "
+    blpop|brpop L [L] T, bzpopmin|bzpopmax Z [Z] T, blmove L L left|right left|right|up T, brpoplpush L L T,
+    blmpop T 1+L|2+L+L|0+L left|right [count+I], bzmpop T 1+Z|2+Z+Z min|max [count+I]";
+
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
     hello 2|3|3|4|x [setname+n|auth+default+x], hello|reset|exec|discard, client getname|id|setname+V,
@@ -56,7 +84,11 @@ impl Generator {
     pub(super) fn commands(&mut self) -> Vec<String> {
         let count = 1 + self.random.below(8);
         let command = |_| {
-            let forms = if self.random.percent(12) { ADDING_FORMS } else { FORMS };
+            let forms = match self.random.below(100) {
+                0..6 => ADDING_FORMS,
+                6..50 => FORMS,
+                _ => ORDERED_FORMS,
+            };
             self.command(forms)
         };
         let mut commands: Vec<_> = (0..count).map(command).collect();
@@ -64,6 +96,7 @@ impl Generator {
             0..3 => commands.truncate(1),
             3 => commands.insert(0, self.command(SESSION_FORMS)),
             4..7 => {
+                commands.extend(self.random.percent(30).then(|| self.command(BLOCKING_FORMS)));
                 commands.insert(0, "multi".to_owned());
                 if self.random.percent(10) {
                     commands.push(self.expand("multi|watch+K|exec+x|discard+x|reset"));
@@ -106,10 +139,13 @@ impl Generator {
 
     fn word(&mut self, word: &str) -> String {
         let choices = match word {
+            "K" | "G" | "L" | "Z" if self.random.percent(3) => "a b s l z",
             "K" | "G" if self.random.percent(10) => return self.choose(&UNUSUAL_KEYS.join(" "), ' ').to_owned(),
             "K" => "a a b b ab c] é",
             "G" => "s s s t t t u a b",
-            "V" | "N" | "R" | "E" if self.random.percent(5) => EMPTY,
+            "L" => "l l l l m m",
+            "Z" => "z z z z y y",
+            "V" | "N" | "R" | "E" | "C" if self.random.percent(5) => EMPTY,
             "V" | "F" | "E" if self.random.percent(5) => BINARY,
             "F" | "E" if self.random.percent(5) => return "long".repeat(300) + self.choose("a b", ' '),
             "E" => "a a b ab 1 2 -7 007",
@@ -119,6 +155,14 @@ impl Generator {
             }
             "V" => "0 1 -7 41 007 text text grüß 9223372036854775807 -9223372036854775808",
             "F" => "a a b ab",
+            "I" if self.random.percent(8) => "x 1.0 9223372036854775807 -9223372036854775807",
+            "I" => "0 0 0 1 1 2 3 7 -1 -1 -2 -3 -9",
+            "C" | "B" if self.random.percent(10) => "inf -inf +inf nan x 1e999 1e-999 1e308 1e20 -1e20 5e-324 -0 ( .",
+            "C" => "0 1 1 2 -3 0.1 0.2 0.3 -.25 1.5e3 1700000000.123",
+            "B" => "-inf -inf +inf +inf (-inf (inf 0 1 (1 2 (2 -3 0.1 (0.3 1500",
+            "A" if self.random.percent(10) => return "(".to_owned() + &"long".repeat(300) + self.choose("a b", ' '),
+            "A" => "- - - + + + [a (a [ab (b [b [1 [ ( [long a +a",
+            "T" => "0 0 0 1 0.01 -1 x",
             "N" => "0 1 2 5 -1 -2 -9 +1 01 -0 1.0 x 9223372036854775807 -9223372036854775808 9223372036854775808",
             "R" => "0 -0 1 -3 0.5 -.25 +2. 1.50 5e3 125E-3 inf -inf nan x 1e . -",
             "D" => "0 0 0 0 0 1 1 15 16 -1 x 4294967296",
@@ -136,7 +180,7 @@ impl Generator {
                 // In Redis, one star matches the empty key, but several stars don't.
                 return if pattern.bytes().all(|byte| byte == b'*') { "*".to_owned() } else { pattern };
             }
-            "float" | "urn" | "default" => word,
+            "float" | "urn" | "names" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),
             _ => word,
         };

@@ -160,6 +160,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
     let refusal = replies[1].as_str().unwrap();
     assert!(refusal.starts_with("-ERR") && refusal.contains("node 2"), "{refusal}");
     assert_eq!([&replies[0], &replies[2], &replies[3]], [rounds + 1, rounds + 1, 0]);
+    ["RPUSH s x", "ZADD s 1 x"].into_iter().for_each(|command| client.expect_error(command, "node 2"));
 
     // Nothing has a new form yet, so 0.2.0 takes the backups and the directories.
     let directory = TempDir::new().unwrap();
