@@ -332,6 +332,8 @@ impl Owner {
         match effect {
             Effect::Append(append) => {
                 self.note_own(append.op.dot);
+                // A transaction sees staged ops, so a waiter need not wait for their commit.
+                self.waiters.changed(&append.op.entries);
                 self.waiting.staged.push(append);
             }
             Effect::Written { request, outcome } => {
@@ -367,7 +369,7 @@ impl Owner {
         self.waiting.double_pop_keys += 1;
         if self.waiting.double_pop_keys <= MAX_WARNINGS {
             tracing::warn!(
-                ?key,
+                key,
                 "consumers at this node and at a peer got the same element: connect all consumers of a queue to one node"
             );
         }
@@ -375,7 +377,6 @@ impl Owner {
 
     fn visible(&self, visible: &Visible) {
         self.events.deliver(visible.op.dot);
-        self.waiters.changed(&visible.op.entries);
         if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
             sink.deliver(messages);
         }

@@ -59,11 +59,11 @@ pub(super) fn pair(element: Element) -> [Reply; 2] {
 }
 
 /// Replies with the names of elements, and with their values if these are wanted. RESP3 has them in pairs.
-pub(super) fn listed(elements: Vec<Element>, with_values: bool, resp: Resp) -> Reply {
+pub(super) fn listed(pairs: impl Iterator<Item = [Reply; 2]>, with_values: bool, resp: Resp) -> Reply {
     match (with_values, resp) {
-        (false, _) => Reply::array(elements.into_iter().map(|element| element.name)),
-        (true, Resp::Two) => Reply::array(elements.into_iter().flat_map(pair)),
-        (true, Resp::Three) => Reply::array(elements.into_iter().map(pair).map(Reply::array)),
+        (false, _) => Reply::array(pairs.map(|[name, _]| name)),
+        (true, Resp::Two) => Reply::array(pairs.flatten()),
+        (true, Resp::Three) => Reply::array(pairs.map(Reply::array)),
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         found.sort_by_key(Element::score);
         Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
     } else {
-        listed(found, kind == CollectionType::Hash, Resp::Two)
+        listed(found.into_iter().map(pair), kind == CollectionType::Hash, Resp::Two)
     };
     Ok(Reply::array([cursor.to_string()[..].into(), items]))
 }

@@ -1,7 +1,6 @@
 //! Lists.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use super::blocking::{self, take_first};
 use super::ordered::{self, Ranks, Removal, take_end};
@@ -51,7 +50,7 @@ pub(super) fn move_one(call: &mut Call, ends: Option<[End; 2]>, waits: bool) -> 
         Some(ends) => ends,
         None => [take_end(call, List)?, take_end(call, List)?],
     };
-    let timeout: Option<Duration> = waits.then(|| blocking::timeout(call.bytes()?)).transpose()?;
+    let timeout = waits.then(|| blocking::timeout(call.bytes()?)).transpose()?;
     let reply = take_first(call, &[Cow::Borrowed(&*from)], List, timeout, |call, from| {
         // A list of one element stays as it is, with its expiry.
         if call.keys.len(&to, List)? == 1 && from == to {
@@ -152,17 +151,15 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
 pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
     let (key, count, value) = (call.key()?, call.integer()?, call.bytes()?);
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    let removal = Removal { from: end_of_sign(count), most, value: Some(value), cause: None };
-    Ok(removal.run(call, &key, |_| Ok(vec![Span::all(List)]))?.cast_signed().into())
+    let removal = Removal { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
+    Ok(removal.of_span(call, &key, Span::all(List))?.cast_signed().into())
 }
 
 pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
     let (key, ranks) = (call.key()?, Ranks::take(call)?);
-    let outside = |call: &Call| {
-        let length = call.keys.len(&key, List)?;
-        let kept = Some(ranks.within(length)).filter(|kept| !kept.is_empty()).unwrap_or(0..0);
-        let spans = [0..kept.start, kept.end..length].map(|ranks| ordered::span_of(call, &key, List, ranks));
-        spans.into_iter().filter_map(Result::transpose).collect()
+    let outside = |length| {
+        let kept = ranks.within(length);
+        [0..kept.start, kept.end..length]
     };
-    Removal::TRIM.run(call, &key, outside).map(|_| OK)
+    Removal::trim(List).of_ranks(call, &key, outside).map(|_| OK)
 }

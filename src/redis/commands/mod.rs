@@ -3,6 +3,7 @@
 
 mod blocking;
 mod client;
+mod combinations;
 mod config;
 mod counters;
 mod elements;

@@ -3,13 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use itertools::Itertools;
+
 use super::blocking::{self, take_first};
 use super::elements::{self, ElementList};
 use crate::redis::call::{Call, Unfinished};
 use crate::redis::error::{Result, SYNTAX};
 use crate::redis::reply::Reply;
 use crate::types::key_name::name_of;
-use crate::types::{Cause, CollectionType, Element, End, Limit, Span};
+use crate::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, Span};
 
 /// About what the removal of an element takes in an op, besides its name.
 const REMOVAL_BYTES: usize = 64;
@@ -44,7 +46,7 @@ pub(super) fn ranked(call: &Call, key: &str, kind: CollectionType, ranks: Range<
 }
 
 /// Returns the span of the elements that have these ranks now.
-pub(super) fn span_of(call: &Call, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<Span>> {
+fn span_of(call: &Call, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<Span>> {
     let Some(last) = ranks.clone().next_back() else { return Ok(None) };
     let at = |rank: u64| ranked(call, key, kind, rank..rank + 1).map(|mut found| found.pop());
     let first = at(ranks.start)?;
@@ -108,8 +110,10 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
     Ok(reply?.unwrap_or(Reply::NullArray))
 }
 
-/// Which elements of its spans a removal takes.
+/// Which elements a removal takes. It removes as many as suit one op. If more remain, it notes that in the session, and its
+/// command is called again. Its methods return how many elements the command has removed so far.
 pub(super) struct Removal<'a> {
+    pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
     /// `None` takes every value.
@@ -117,48 +121,87 @@ pub(super) struct Removal<'a> {
     pub(super) cause: Option<Cause>,
 }
 
-impl Removal<'_> {
-    pub(super) const TRIM: Self = Self { from: End::First, most: u64::MAX, value: None, cause: Some(Cause::Trim) };
+/// The names for one op of a removal.
+struct RemovalBatch {
+    names: Vec<Arc<[u8]>>,
+    is_last: bool,
+}
 
-    /// Removes as many elements as suit one op, and returns how many the command has removed. If more remain, it notes that in
-    /// the session, and is called again. `find` returns the spans in the first call, so later writes don't shift them.
-    pub(super) fn run(&self, call: &mut Call, key: &str, find: impl FnOnce(&Call) -> Result<Vec<Span>>) -> Result<u64> {
-        let (spans, earlier) = match call.session.unfinished.take() {
-            Some(Unfinished::Removal(spans, removed)) => (spans, removed),
-            _ => (find(call)?.into(), 0),
-        };
-        let Some(kind) = spans.first().map(Span::kind) else { return Ok(0) };
-        let (names, is_complete) = self.next_names(call, key, &spans, self.most - earlier)?;
-        for name in &names {
-            call.keys.remove_element_for(self.cause, key, kind, name)?;
+impl Removal<'_> {
+    pub(super) fn trim(kind: CollectionType) -> Self {
+        Self { kind, from: End::First, most: u64::MAX, value: None, cause: Some(Cause::Trim) }
+    }
+
+    pub(super) fn of_span(&self, call: &mut Call, key: &str, span: Span) -> Result<u64> {
+        let (spans, earlier) = take_progress(call).unwrap_or_else(|| ([span].into(), 0));
+        self.of_spans(call, key, spans, earlier)
+    }
+
+    /// `ranks` gets the length of the collection. Later ops go by the elements that had these ranks, which writes don't shift.
+    pub(super) fn of_ranks<const N: usize>(
+        &self,
+        call: &mut Call,
+        key: &str,
+        ranks: impl FnOnce(u64) -> [Range<u64>; N],
+    ) -> Result<u64> {
+        if let Some((spans, earlier)) = take_progress(call) {
+            return self.of_spans(call, key, spans, earlier);
         }
-        let removed = earlier + names.len() as u64;
-        call.session.unfinished = (!is_complete).then_some(Unfinished::Removal(spans, removed));
+        let ranks = ranks(call.keys.len(key, self.kind)?);
+        let walks = ranks.iter().map(|ranks| call.keys.ranked(key, self.kind, ranks.clone()).map(|(_, walk)| walk));
+        let batch = self.next_batch(call, walks, self.most)?;
+        let spans = ranks.into_iter().filter(|_| !batch.is_last).map(|ranks| span_of(call, key, self.kind, ranks));
+        let spans = spans.filter_map(Result::transpose).collect::<Result<_>>()?;
+        self.remove(call, key, batch, spans, 0)
+    }
+
+    fn of_spans(&self, call: &mut Call, key: &str, spans: Arc<[Span]>, earlier: u64) -> Result<u64> {
+        let walks = spans.iter().map(|span| call.keys.span(key, span, self.from));
+        let batch = self.next_batch(call, walks, self.most - earlier)?;
+        self.remove(call, key, batch, spans, earlier)
+    }
+
+    fn remove(&self, call: &mut Call, key: &str, batch: RemovalBatch, spans: Arc<[Span]>, earlier: u64) -> Result<u64> {
+        for name in &batch.names {
+            call.keys.remove_element_for(self.cause, key, self.kind, name)?;
+        }
+        let removed = earlier + batch.names.len() as u64;
+        call.session.unfinished = (!batch.is_last).then_some(Unfinished::Removal(spans, removed));
         Ok(removed)
     }
 
-    /// Returns the names for the next op, and whether they are the last.
-    fn next_names(&self, call: &Call, key: &str, spans: &[Span], most: u64) -> Result<(Vec<Arc<[u8]>>, bool)> {
+    fn next_batch(
+        &self,
+        call: &Call,
+        walks: impl Iterator<Item = Result<impl Iterator<Item = Result<Element, KeyspaceError>>, KeyspaceError>>,
+        most: u64,
+    ) -> Result<RemovalBatch> {
         let (mut names, mut bytes, mut read_bytes) = (Vec::new(), 0, 0);
-        for span in spans {
-            for element in call.keys.span(key, span, self.from)? {
-                call.check_duration()?;
-                let Element { name, value, .. } = element?;
-                if self.value.is_some_and(|wanted| *wanted != *value) {
-                    continue;
-                }
-                (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
-                let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.keys.limits().op_bytes / 2;
-                if is_full && !names.is_empty() && call.transaction.is_none() {
-                    return Ok((names, false));
-                }
-                call.keys.check(Limit::OpBytes, bytes)?;
-                names.push(name);
-                if names.len() as u64 == most {
-                    return Ok((names, true));
-                }
+        for element in walks.flatten_ok() {
+            call.check_duration()?;
+            let Element { name, value, .. } = element??;
+            if self.value.is_some_and(|wanted| *wanted != *value) {
+                continue;
+            }
+            (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
+            let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.keys.limits().op_bytes / 2;
+            if is_full && !names.is_empty() && call.transaction.is_none() {
+                return Ok(RemovalBatch { names, is_last: false });
+            }
+            call.keys.check(Limit::OpBytes, bytes)?;
+            names.push(name);
+            if names.len() as u64 == most {
+                break;
             }
         }
-        Ok((names, true))
+        Ok(RemovalBatch { names, is_last: true })
+    }
+}
+
+fn take_progress(call: &mut Call) -> Option<(Arc<[Span]>, u64)> {
+    if let Unfinished::Removal(spans, removed) = call.session.unfinished.take()? {
+        Some((spans, removed))
+    } else {
+        None
     }
 }

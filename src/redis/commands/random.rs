@@ -29,7 +29,7 @@ pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Resu
     let mut chosen = sample(call, &key, kind, count.unwrap_or(1))?;
     Ok(match count {
         None => chosen.pop().map(|element| element.name).into(),
-        Some(_) => elements::listed(chosen, with_values, call.session.resp),
+        Some(_) => elements::listed(chosen.into_iter().map(elements::pair), with_values, call.session.resp),
     })
 }
 

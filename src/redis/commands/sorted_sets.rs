@@ -1,23 +1,17 @@
-//! Sorted sets.
+//! Sorted sets. Their unions, intersections and differences are in [`combinations`](super::combinations).
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::elements::{self, ElementList};
 use super::ordered::{self, Ranks, Removal};
-use super::sets::SetOperation;
 use crate::redis::call::Call;
 use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::redis::numbers::{double, integer, lenient_double};
-use crate::redis::reply::{Reply, Resp, check_size};
+use crate::redis::reply::{Reply, Resp};
 use crate::security::auth::Scope;
-use crate::types::CollectionType::{self, Set, SortedSet};
-use crate::types::{Element, End, KeyspaceError, Name, NameRange, Score, Span};
-
-/// The memory of a member of a union, without its name.
-const MEMBER_BYTES: usize = 16;
+use crate::types::CollectionType::SortedSet;
+use crate::types::{Element, End, Score, Span};
 
 #[derive(Default)]
 struct AddFlags {
@@ -88,7 +82,8 @@ pub(super) fn add(call: &mut Call, increments: bool) -> Result<Reply> {
         let new = flags.new_score(old, number)?;
         if flags.increments {
             new.into_iter().try_for_each(|sum| call.keys.raise_score(&key, member, sum))?;
-            return Ok(new.into());
+            // Redis answers with the amount for a new member, even if that is -0.
+            return Ok(new.map(|sum| Reply::Double(if old.is_some() { sum.get() } else { number })).into());
         }
         if let Some(score) = new {
             counted += usize::from(call.keys.put_score(&key, member, score)? || (flags.counts_changed && new != old));
@@ -117,7 +112,11 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
     call.keys.collection(&key, SortedSet)?;
     let popped = ordered::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
-    Ok(elements::listed(popped, true, if count.is_some() { call.session.resp } else { Resp::Two }))
+    Ok(elements::listed(
+        popped.into_iter().map(elements::pair),
+        true,
+        if count.is_some() { call.session.resp } else { Resp::Two },
+    ))
 }
 
 /// What the bounds of a range are.
@@ -169,11 +168,10 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let key = call.key()?;
     let removed = if by == RangeBy::Rank {
         let ranks = Ranks::take(call)?;
-        let find = |call: &Call| ordered::span_of(call, &key, SortedSet, ranks.within(call.keys.len(&key, SortedSet)?));
-        Removal::TRIM.run(call, &key, |call| find(call).map(Vec::from_iter))
+        Removal::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
     } else {
         let span = span(by, call.bytes()?, call.bytes()?)?;
-        Removal::TRIM.run(call, &key, |_| Ok(vec![span]))
+        Removal::trim(SortedSet).of_span(call, &key, span)
     };
     Ok(removed?.cast_signed().into())
 }
@@ -230,160 +228,24 @@ fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End) -> Result<Vec<Elemen
 /// `ZRANGE` and its older forms.
 pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Reply> {
     let (members, with_scores) = take_range(call, fixed, false)?;
-    Ok(elements::listed(members, with_scores, call.session.resp))
+    Ok(elements::listed(members.into_iter().map(elements::pair), with_scores, call.session.resp))
 }
 
 pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
     let (key, (members, _)) = (call.key()?, take_range(call, None, true)?);
-    store(call, &key, &members)
+    store(call, &key, members.iter().map(|member| (member.name.clone(), member.score())))
 }
 
-fn store(call: &mut Call, key: &str, members: &[Element]) -> Result<Reply> {
+/// Replaces the value of a key with these members.
+pub(super) fn store(
+    call: &mut Call,
+    key: &str,
+    members: impl ExactSizeIterator<Item = (Arc<[u8]>, Score)>,
+) -> Result<Reply> {
+    let count = members.len();
     call.keys.delete(key)?;
-    for member in members {
-        call.keys.put_score(key, &member.name, member.score())?;
+    for (name, score) in members {
+        call.keys.put_score(key, &name, score)?;
     }
-    Ok(members.len().into())
-}
-
-/// What a union, an intersection or a difference does with its result.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Output {
-    Reply,
-    Store,
-    Count,
-}
-
-/// An input of a union, an intersection or a difference. The members of a plain set have the score 1.
-struct Operand<'a> {
-    key: Cow<'a, str>,
-    kind: CollectionType,
-    length: u64,
-    weight: f64,
-}
-
-impl<'a> Operand<'a> {
-    fn new(call: &Call, key: Cow<'a, str>) -> Result<Self> {
-        let kind =
-            if call.keys.collection(&key, SortedSet).err() == Some(KeyspaceError::WrongType) { Set } else { SortedSet };
-        Ok(Self { length: call.keys.len(&key, kind)?, key, kind, weight: 1.0 })
-    }
-
-    fn weighted(&self, value: &[u8]) -> f64 {
-        self.weight * Score::from_bytes(value).map_or(1.0, Score::get)
-    }
-}
-
-struct Combination<'a> {
-    operation: SetOperation,
-    operands: Vec<Operand<'a>>,
-    aggregate: fn(f64, f64) -> f64,
-    with_scores: bool,
-    /// 0 for none.
-    limit: u64,
-}
-
-/// Infinities that cancel each other, or that have the weight 0, give 0.
-fn or_zero(number: f64) -> f64 {
-    if number.is_nan() { 0.0 } else { number }
-}
-
-impl<'a> Combination<'a> {
-    fn take(call: &mut Call<'a, '_>, operation: SetOperation, output: Output) -> Result<Self> {
-        let count = u64::try_from(call.integer()?).ok().filter(|count| *count > 0);
-        let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.name))?;
-        let operands = call.next_keys(count)?.into_iter().map(|key| Operand::new(call, key)).collect::<Result<_>>()?;
-        let sum: fn(f64, f64) -> f64 = |one, other| or_zero(one + other);
-        let mut all = Self { operation, operands, aggregate: sum, with_scores: false, limit: 0 };
-        let has_scores = operation != SetOperation::Difference && output != Output::Count;
-        while let Some(option) = call.option() {
-            match &option[..] {
-                "weights" if has_scores && call.args.len() >= all.operands.len() => {
-                    for operand in &mut all.operands {
-                        operand.weight = double(call.bytes()?).ok_or(error("weight value is not a float"))?;
-                    }
-                }
-                "aggregate" if has_scores => {
-                    all.aggregate = match call.option().as_deref() {
-                        Some("sum") => sum,
-                        Some("min") => f64::min,
-                        Some("max") => f64::max,
-                        _ => return Err(SYNTAX),
-                    }
-                }
-                "withscores" if output == Output::Reply => all.with_scores = true,
-                "limit" if output == Output::Count => all.limit = call.at_least(0, "LIMIT can't be negative")?,
-                _ => return Err(SYNTAX),
-            }
-        }
-        // An intersection walks over the smallest. Redis also adds the scores in this order.
-        if operation != SetOperation::Difference {
-            all.operands.sort_by_key(|operand| operand.length);
-        }
-        Ok(all)
-    }
-
-    /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union comes once for each
-    /// operand that has it.
-    fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
-        let (walked, others) =
-            self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
-        for operand in walked {
-            'members: for member in call.keys.elements(&operand.key, operand.kind, &NameRange::of(operand.kind))? {
-                call.check_duration()?;
-                let Element { name, value, .. } = member?;
-                let mut score = or_zero(operand.weighted(&value));
-                for other in others {
-                    match (call.keys.element(&other.key, other.kind, &name)?, self.operation) {
-                        (Some(value), SetOperation::Intersection) => {
-                            score = (self.aggregate)(score, other.weighted(&value))
-                        }
-                        (None, SetOperation::Difference) => {}
-                        _ => continue 'members,
-                    }
-                }
-                if !take(name, score)? {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the result in the order of its scores, unless it is too large for a reply.
-    fn result(&self, call: &Call) -> Result<Vec<Element>> {
-        let (mut scores, mut bytes) = (BTreeMap::new(), 0);
-        self.walk(call, |name, score| {
-            check_size(bytes, call.server.options.limits.answer_bytes)?;
-            bytes += if scores.contains_key(&name) { 0 } else { MEMBER_BYTES + name.len() };
-            scores.entry(name).and_modify(|earlier| *earlier = (self.aggregate)(*earlier, score)).or_insert(score);
-            Ok(true)
-        })?;
-        let member = |(name, score): (Arc<[u8]>, f64)| {
-            let value = Score::new(score).unwrap_or(Score::ZERO).to_bytes().into();
-            Element { address: Name::new(SortedSet, &name), name, value }
-        };
-        let mut members: Vec<_> = scores.into_iter().map(member).collect();
-        members.sort_by_key(Element::score);
-        Ok(members)
-    }
-}
-
-/// `ZUNION`, `ZINTER` and `ZDIFF`, their `…STORE` forms, and `ZINTERCARD`.
-pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) -> Result<Reply> {
-    let target = (output == Output::Store).then(|| call.key()).transpose()?;
-    let combination = Combination::take(call, operation, output)?;
-    if output == Output::Count {
-        let mut found = 0;
-        combination.walk(call, |_, _| {
-            found += 1;
-            Ok(found != combination.limit)
-        })?;
-        return Ok(found.cast_signed().into());
-    }
-    let members = combination.result(call)?;
-    match target {
-        Some(key) => store(call, &key, &members),
-        None => Ok(elements::listed(members, combination.with_scores, call.session.resp)),
-    }
+    Ok(count.into())
 }

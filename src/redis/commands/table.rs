@@ -9,12 +9,13 @@ use super::Group::{
     Connection, Counters, Expiry, Hashes, Keys, Lists, Messages, Scans, Scripts, Server, Sets, SortedSets, Strings,
     Transactions,
 };
+use super::combinations::Output;
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::sets::SetOperation::{Difference, Intersection, Union};
-use super::sorted_sets::{Output, RangeBy};
+use super::sorted_sets::RangeBy;
 use super::{
-    CommandSpec, client, command, config, counters, elements, expiry, hashes, info, keys, lists, ordered, pubsub,
-    random, replication, scans, scripting, server, session, sets, sorted_sets, strings, transactions,
+    CommandSpec, client, combinations, command, config, counters, elements, expiry, hashes, info, keys, lists, ordered,
+    pubsub, random, replication, scans, scripting, server, session, sets, sorted_sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::End::{First, Last};
@@ -180,21 +181,21 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         "key [count [WITHSCORES]]", "Returns random members"),
     command(SortedSets, "zscan", -3, Scan, |call| elements::scan(call, SortedSet),
         "key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
-    command(SortedSets, "zinter", -3, Scan, |call| sorted_sets::combine(call, Intersection, Output::Reply),
+    command(SortedSets, "zinter", -3, Scan, |call| combinations::combine(call, Intersection, Output::Reply),
         "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
         "Returns the members that all keys have"),
-    command(SortedSets, "zunion", -3, Scan, |call| sorted_sets::combine(call, Union, Output::Reply),
+    command(SortedSets, "zunion", -3, Scan, |call| combinations::combine(call, Union, Output::Reply),
         "numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
         "Returns the members that any key has"),
-    command(SortedSets, "zdiff", -3, Scan, |call| sorted_sets::combine(call, Difference, Output::Reply),
+    command(SortedSets, "zdiff", -3, Scan, |call| combinations::combine(call, Difference, Output::Reply),
         "numkeys key [key ...] [WITHSCORES]", "Returns the members that only the first key has"),
-    command(SortedSets, "zintercard", -3, Scan, |call| sorted_sets::combine(call, Intersection, Output::Count),
+    command(SortedSets, "zintercard", -3, Scan, |call| combinations::combine(call, Intersection, Output::Count),
         "numkeys key [key ...] [LIMIT limit]", "Counts the members that all keys have"),
-    command(SortedSets, "zinterstore", -4, Update, |call| sorted_sets::combine(call, Intersection, Output::Store),
+    command(SortedSets, "zinterstore", -4, Update, |call| combinations::combine(call, Intersection, Output::Store),
         "newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]", "Writes the result of ZINTER"),
-    command(SortedSets, "zunionstore", -4, Update, |call| sorted_sets::combine(call, Union, Output::Store),
+    command(SortedSets, "zunionstore", -4, Update, |call| combinations::combine(call, Union, Output::Store),
         "newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]", "Writes the result of ZUNION"),
-    command(SortedSets, "zdiffstore", -4, Update, |call| sorted_sets::combine(call, Difference, Output::Store),
+    command(SortedSets, "zdiffstore", -4, Update, |call| combinations::combine(call, Difference, Output::Store),
         "newkey numkeys key [key ...]", "Writes the result of ZDIFF"),
 
     command(Lists, "lpush", -3, Write, |call| lists::push(call, First, true),

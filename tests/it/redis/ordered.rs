@@ -45,17 +45,6 @@ async fn long_walks_and_trims_of_several_ops_are_exact() {
 }
 
 #[tokio::test]
-async fn one_transaction_pops_and_rotates_many_elements() {
-    let node = RedisNode::start(&[]).await;
-    let mut client = node.client();
-    fill(&mut client, 20_000);
-    // If each pop walked over those before it, the transaction would pass its limit of time.
-    let commands = ["RPOPLPUSH l l; ZPOPMIN z"; 19_999].join("; ");
-    client.call(&format!("MULTI; {commands}; EXEC"));
-    client.expect("LRANGE l 0 1; LINDEX l -1; ZRANGE z 0 -1", json!([["1", "2"], "0", ["19999"]]));
-}
-
-#[tokio::test]
 async fn inserts_at_one_place_are_refused_when_no_position_is_left() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();

@@ -1,15 +1,16 @@
 //! Elements, written by a real replica: reads in both directions, tallies, and the index of removals.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::*;
 use crate::causality::WallMs;
-use crate::replica::{Effect, Input, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed, Write};
+use crate::replica::{Append, Effect, Input, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed, Write};
 use crate::storage::disk::engine::CommitChanges;
 use crate::storage::disk::indexes::removal_key;
-use crate::types::CollectionType::Set;
-use crate::types::{Keyspace, KeyspaceLimits, Life, Removal, Ttl};
+use crate::types::CollectionType::{List, Set, SortedSet};
+use crate::types::{ElementRecords, End, Keyspace, KeyspaceLimits, Life, Removal, Score, Ttl, Unreadable};
 
 const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
 const LIMITS: KeyspaceLimits =
@@ -18,6 +19,24 @@ const LIMITS: KeyspaceLimits =
 struct WritingStore {
     store: DiskStorage,
     replica: Replica,
+    staged: Vec<Append>,
+}
+
+/// Counts the records that are read in ranges.
+struct CountingStore<'a>(&'a DiskStorage, Cell<usize>);
+
+impl KeyStates for CountingStore<'_> {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.0.siblings(key)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.0.element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        Box::new(self.0.elements(key, range).inspect(|_| self.1.update(|count| count + 1)))
+    }
 }
 
 impl WritingStore {
@@ -25,21 +44,56 @@ impl WritingStore {
         let options = DiskOptions { write_buffer_bytes: 64 << 10, ..DiskOptions::default() };
         let (store, recovered) = DiskStorage::open_with(&path(directory), &identity(), options).unwrap();
         let options = ReplicaOptions::new("causeway", NodeId(0), Vec::new());
-        Self { store, replica: Replica::new(options, Seed { boot, random: boot }, recovered) }
+        Self { store, replica: Replica::new(options, Seed { boot, random: boot }, recovered), staged: Vec::new() }
     }
 
-    fn transact(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) {
-        let snapshot = self.store.snapshot().unwrap();
-        let mut keys = Keyspace::new(snapshot.records(), LIMITS, NOW.wall);
+    /// Returns how many stored records the commands have read in ranges.
+    fn stage(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) -> usize {
+        let (stored, state) = (CountingStore(&self.store, Cell::new(0)), self.replica.staged_state(NOW));
+        let records = state.over(&stored);
+        let mut keys = Keyspace::new(&records, LIMITS, NOW.wall).for_op(state.op_id());
         commands(&mut keys);
         let write = Write::new(keys.into_changes().unwrap());
         for effect in self.replica.handle(NOW, Input::Write { request: RequestId(1), write }, &self.store) {
             if let Effect::Append(append) = effect {
-                let through = append.position;
-                self.store.commit(&[append].into(), &self.replica.checkpoint()).unwrap();
-                drop(self.replica.handle(NOW, Input::Persisted { through }, &self.store));
+                self.staged.push(append);
             }
         }
+        stored.1.get()
+    }
+
+    fn transact(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) {
+        self.stage(commands);
+        let Some(through) = self.staged.last().map(|append| append.position) else { return };
+        self.store.commit(&self.staged.drain(..).into(), &self.replica.checkpoint()).unwrap();
+        drop(self.replica.handle(NOW, Input::Persisted { through }, &self.store));
+    }
+}
+
+#[test]
+fn pops_do_not_walk_over_the_pops_that_are_not_committed() {
+    const OPS: u16 = 20;
+    const POPS: u16 = 20;
+    for (kind, end) in [(List, End::First), (List, End::Last), (SortedSet, End::First), (SortedSet, End::Last)] {
+        let directory = OnDisk::new();
+        let mut subject = WritingStore::open(&directory, 0);
+        subject.transact(|keys| {
+            for number in 0..=OPS * POPS {
+                let score = Score::new(f64::from(number) * if end == End::First { 1.0 } else { -1.0 }).unwrap();
+                match (kind, end) {
+                    (List, End::First) => keys.push("q", End::Last, &number.to_be_bytes()).unwrap(),
+                    (List, End::Last) => keys.push("q", End::First, &number.to_be_bytes()).unwrap(),
+                    _ => assert!(keys.put_score("q", &number.to_be_bytes(), score).unwrap()),
+                }
+            }
+        });
+        let pop = |keys: &mut Keyspace<'_>, number: u16| {
+            let popped = keys.pop("q", kind, end).unwrap().unwrap();
+            assert_eq!(*if kind == List { popped.value } else { popped.name }, number.to_be_bytes());
+        };
+        let op = |op| subject.stage(|keys| (0..POPS).for_each(|index| pop(keys, op * POPS + index)));
+        let read: usize = (0..OPS).map(op).sum();
+        assert!(read <= 3 * usize::from(OPS * POPS), "{read} records for {kind:?} at {end:?}");
     }
 }
 

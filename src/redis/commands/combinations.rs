@@ -1,0 +1,156 @@
+//! Unions, intersections and differences of sorted sets.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::sets::SetOperation;
+use super::{elements, sorted_sets};
+use crate::redis::call::Call;
+use crate::redis::error::{Result, SYNTAX, error};
+use crate::redis::numbers::double;
+use crate::redis::reply::{Reply, check_size};
+use crate::types::CollectionType::{self, Set, SortedSet};
+use crate::types::{Element, KeyspaceError, NameRange, Score};
+
+/// The least size of a member in a reply, without its name.
+const MEMBER_BYTES: usize = 16;
+
+/// What a union, an intersection or a difference does with its result.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Output {
+    Reply,
+    Store,
+    Count,
+}
+
+/// An input of a union, an intersection or a difference. The members of a plain set have the score 1.
+struct Operand<'a> {
+    key: Cow<'a, str>,
+    kind: CollectionType,
+    length: u64,
+    weight: f64,
+}
+
+impl<'a> Operand<'a> {
+    fn new(call: &Call, key: Cow<'a, str>) -> Result<Self> {
+        let kind =
+            if call.keys.collection(&key, SortedSet).err() == Some(KeyspaceError::WrongType) { Set } else { SortedSet };
+        Ok(Self { length: call.keys.len(&key, kind)?, key, kind, weight: 1.0 })
+    }
+
+    fn weighted(&self, value: &[u8]) -> f64 {
+        self.weight * Score::from_bytes(value).map_or(1.0, Score::get)
+    }
+}
+
+struct Combination<'a> {
+    operation: SetOperation,
+    operands: Vec<Operand<'a>>,
+    aggregate: fn(f64, f64) -> f64,
+    with_scores: bool,
+    /// 0 for none.
+    limit: u64,
+}
+
+/// Infinities that cancel each other, or that have the weight 0, give 0.
+fn or_zero(number: f64) -> f64 {
+    if number.is_nan() { 0.0 } else { number }
+}
+
+impl<'a> Combination<'a> {
+    fn take(call: &mut Call<'a, '_>, operation: SetOperation, output: Output) -> Result<Self> {
+        let count = u64::try_from(call.integer()?).ok().filter(|count| *count > 0);
+        let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.name))?;
+        let operands = call.next_keys(count)?.into_iter().map(|key| Operand::new(call, key)).collect::<Result<_>>()?;
+        let sum: fn(f64, f64) -> f64 = |one, other| or_zero(one + other);
+        let mut all = Self { operation, operands, aggregate: sum, with_scores: false, limit: 0 };
+        let has_scores = operation != SetOperation::Difference && output != Output::Count;
+        while let Some(option) = call.option() {
+            match &option[..] {
+                "weights" if has_scores && call.args.len() >= all.operands.len() => {
+                    for operand in &mut all.operands {
+                        operand.weight = double(call.bytes()?).ok_or(error("weight value is not a float"))?;
+                    }
+                }
+                "aggregate" if has_scores => {
+                    all.aggregate = match call.option().as_deref() {
+                        Some("sum") => sum,
+                        Some("min") => |one, other| if other < one { other } else { one },
+                        Some("max") => |one, other| if other > one { other } else { one },
+                        _ => return Err(SYNTAX),
+                    }
+                }
+                "withscores" if output == Output::Reply => all.with_scores = true,
+                "limit" if output == Output::Count => all.limit = call.at_least(0, "LIMIT can't be negative")?,
+                _ => return Err(SYNTAX),
+            }
+        }
+        // An intersection walks over the smallest. Redis also adds the scores in this order.
+        if operation != SetOperation::Difference {
+            all.operands.sort_by_key(|operand| operand.length);
+        }
+        Ok(all)
+    }
+
+    /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union comes once for each
+    /// operand that has it.
+    fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
+        let (walked, others) =
+            self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
+        for operand in walked {
+            'members: for member in call.keys.elements(&operand.key, operand.kind, &NameRange::of(operand.kind))? {
+                call.check_duration()?;
+                let Element { name, value, .. } = member?;
+                let mut score = or_zero(operand.weighted(&value));
+                for other in others {
+                    match (call.keys.element(&other.key, other.kind, &name)?, self.operation) {
+                        (Some(value), SetOperation::Intersection) => {
+                            score = (self.aggregate)(score, other.weighted(&value))
+                        }
+                        (None, SetOperation::Difference) => {}
+                        _ => continue 'members,
+                    }
+                }
+                if !take(name, score)? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the result in the order of its scores, unless it is too large for a reply.
+    fn result(&self, call: &Call) -> Result<Vec<(Arc<[u8]>, f64)>> {
+        let (mut scores, mut bytes) = (BTreeMap::new(), 0);
+        self.walk(call, |name, score| {
+            check_size(bytes, call.server.options.limits.answer_bytes)?;
+            bytes += if scores.contains_key(&name) { 0 } else { MEMBER_BYTES + name.len() };
+            scores.entry(name).and_modify(|earlier| *earlier = (self.aggregate)(*earlier, score)).or_insert(score);
+            Ok(true)
+        })?;
+        let mut members = Vec::from_iter(scores);
+        members.sort_by_key(|(_, score)| Score::new(*score));
+        Ok(members)
+    }
+}
+
+/// `ZUNION`, `ZINTER` and `ZDIFF`, their `…STORE` forms, and `ZINTERCARD`.
+pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) -> Result<Reply> {
+    let target = (output == Output::Store).then(|| call.key()).transpose()?;
+    let combination = Combination::take(call, operation, output)?;
+    if output == Output::Count {
+        let mut found = 0;
+        combination.walk(call, |_, _| {
+            found += 1;
+            Ok(found != combination.limit)
+        })?;
+        return Ok(found.cast_signed().into());
+    }
+    let members = combination.result(call)?.into_iter();
+    let Some(key) = target else {
+        let pairs = members.map(|(name, score)| [name.into(), Reply::Double(score)]);
+        return Ok(elements::listed(pairs, combination.with_scores, call.session.resp));
+    };
+    sorted_sets::store(call, &key, members.map(|(name, score)| (name, Score::new(score).unwrap_or(Score::ZERO))))
+}
