@@ -15,13 +15,6 @@ DRIVERS = Path(os.environ["CAUSEWAY_TEST_APPS"])
 
 # These scenarios fail without the command. All others must pass.
 MISSING_COMMANDS = {
-    # Lists and sorted sets.
-    "celery/both_with_chord": "BRPOP",
-    "celery/broker": "BRPOP",
-    "celery/broker_without_remote_control": "BRPOP",
-    "flask_limiter/moving_window": "LINDEX",
-    "gitea/queue": "RPUSH",
-    "langchain/chat_history": "LPUSH",
     # Streams, bits and HyperLogLog.
     "pottery/bloom_filter": "SETBIT",
     "pottery/hyperloglog": "PFADD",

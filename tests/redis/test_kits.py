@@ -12,15 +12,10 @@ from threading import Lock
 import pytest
 
 from nodes import Cluster
-from support import KITS, TIMEOUT_SECONDS, kit_python, needing, output_of, running
+from support import KITS, TIMEOUT_SECONDS, kit_python, output_of, running
 
 # The programs mostly wait, but some of their checks fail on a machine that is too busy.
 AT_ONCE = 3
-
-# These programs fail without the command, and are not run.
-MISSING_COMMANDS = {
-    "python/flask-moving-window": "LINDEX",
-}
 
 # PHP's sites share the name of a counter, and can't choose a database.
 PHP_SITE = Lock()
@@ -36,7 +31,7 @@ def all_programs() -> list[str]:
     return programs + sorted(str(run.parent.relative_to(KITS)) for run in KITS.glob("node/*/*/run"))
 
 
-PROGRAMS = [program for program in all_programs() if program not in MISSING_COMMANDS]
+PROGRAMS = all_programs()
 
 
 def run(program: str, port: int) -> tuple[int, str]:
@@ -47,7 +42,7 @@ def run(program: str, port: int) -> tuple[int, str]:
     else:
         command = [kit_python(), f"{KITS}/{kit}/main.py", *address, part]
     # Python's programs flush their database, and share the name of a counter.
-    database = 1 + all_programs().index(program) if kit == "python" else 0
+    database = 1 + PROGRAMS.index(program) if kit == "python" else 0
     environment = os.environ | {"KIT_DB": str(database)}
     turn = PHP_SITE if part.startswith("php-session") else nullcontext()
     with turn, running(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
@@ -71,10 +66,3 @@ def test_program_passes(results: Results, program: str) -> None:
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("it needs Node.js 20 or newer")
     status, output = results[program].result()
     assert status == 0 and re.search(r"\b[1-9]\d* passed, 0 failed", output) and "Traceback" not in output, output
-
-
-@pytest.mark.parametrize("program", MISSING_COMMANDS)
-def test_program_needs_a_missing_command(cluster: Cluster, program: str) -> None:
-    with needing(MISSING_COMMANDS[program], cluster.nodes[0]) as port:
-        status, output = run(program, port)
-        assert status == 0, output

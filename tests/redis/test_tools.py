@@ -5,14 +5,13 @@ import pty
 import re
 import select
 import shlex
-import subprocess
 import termios
 
 import pytest
 from causeway_client import Client, SiblingsLeftOut
 
 from nodes import PATIENCE_SECONDS, Cluster, Node, until
-from support import TIMEOUT_SECONDS, ask, documented, output_of, running
+from support import ask, documented, output_of, running
 
 both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
 
@@ -39,6 +38,14 @@ def test_sets_in_both_protocols(node: Node, tool: str) -> None:
     assert ask(node, tool=tool, stdin=typed).splitlines() == ["2", "2", "1", "1", "set"]
     assert ask(node, "--no-raw", "SMEMBERS", "both", tool=tool) == '1) "b"'
     assert ask(node, "--no-raw", "-3", "SMEMBERS", "both", tool=tool) == '1~ "b"'
+
+
+@both_tools
+def test_sorted_sets_in_both_protocols(node: Node, tool: str) -> None:
+    assert ask(node, "ZADD", "z", "1.5", "a", tool=tool) == "1"
+    command = "ZRANGE z 0 -1 WITHSCORES".split()
+    assert ask(node, "--no-raw", *command, tool=tool) == '1) "a"\n2) "1.5"'
+    assert ask(node, "--no-raw", "-3", *command, tool=tool) == '1) 1) "a"\n   2) (double) 1.5'
 
 
 @both_tools
@@ -83,6 +90,8 @@ def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
         type_until(terminal, "help SET\r", rf"key value \[NX\|XX\].*Writes a value.*{prompt}")
         type_until(terminal, "help @hash\r", f"HGETALL.*{prompt}")
         type_until(terminal, "help @set\r", f"SINTERCARD.*{prompt}")
+        type_until(terminal, "help @list\r", f"BLMOVE.*{prompt}")
+        type_until(terminal, "help ZADD\r", rf"score member.*{prompt}")
         type_until(terminal, "setex ", "key seconds value")
         type_until(terminal, "k 3600 typed\r", f"OK.*{prompt}")
         os.write(terminal, b"quit\r")
@@ -106,17 +115,15 @@ def test_the_statistics_have_numbers(node: Node, tool: str) -> None:
 def test_the_documented_commands(node: Node) -> None:
     lines = documented("redis.md", "Tools", node).splitlines()
     benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in lines)
-    measured = re.findall(r"([A-Z_]+)(?: \(10 keys\))?: \S+ requests per second", benchmark)
-    assert measured == ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HSET", "MSET"]
+    measured = re.findall(r"(\w+)(?: \([\w ]+\))?: \S+ requests per second", benchmark)
+    assert " ".join(measured) == (
+        "PING_INLINE PING_MBULK SET GET INCR LPUSH RPUSH LPOP RPOP SADD HSET SPOP ZADD ZPOPMIN "
+        "LPUSH LRANGE_100 LRANGE_300 LRANGE_500 LRANGE_600 MSET"
+    )
     assert ask(node, "GET", "counter:__rand_int__") == "1000"
     assert scan == "key:__rand_int__\n"
-    assert "Sampled 3 keys" in sizes
-
-
-def test_the_default_benchmark_stops_at_lists(node: Node) -> None:
-    command = ["redis-benchmark", "-p", str(node.redis_port), "-n", "100", "-q"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
-    assert result.returncode == 1 and "unknown command 'LPUSH'" in result.stderr
+    assert "Sampled 4 keys" in sizes
+    assert re.search(r"list found \W+mylist\W+ has 1000 items", sizes)
 
 
 def test_benchmarks_at_all_nodes_add_up(cluster: Cluster, node: Node) -> None:
