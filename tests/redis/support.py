@@ -14,7 +14,7 @@ from typing import Any
 
 import httpx
 
-from nodes import PATIENCE_SECONDS, ROOT, Node, free_ports, until
+from nodes import PATIENCE_SECONDS, ROOT, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
@@ -88,21 +88,29 @@ def needing(command: str, node: Node) -> Iterator[int]:
 
 
 @contextmanager
-def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> Iterator[list[str]]:
-    """Starts a file of apps/ at each node, and yields the URLs.
+def installed(node: Node, heading: str, name: str, port: int = 0) -> Iterator[Path]:
+    """Yields a directory with a file of apps/, set up for a node.
 
     The code block below a heading of docs/redis-programs.md replaces the file's line `SETTINGS`, and is also in the
     file `settings`.
     """
     source = (Path(__file__).parent / "apps" / name).read_text()
+    settings = documented("redis-programs.md", heading, node)
+    with TemporaryDirectory() as path:
+        directory = Path(path)
+        (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", settings, source).replace("{port}", str(port)))
+        (directory / "settings").write_text(settings)
+        (directory / "node_modules").symlink_to(KITS / "node/18/node_modules")
+        yield directory
+
+
+@contextmanager
+def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> Iterator[list[str]]:
+    """Installs and starts a file of apps/ at each node, and yields the URLs."""
     with ExitStack() as stack:
         sites = []
         for node, port in zip(nodes, free_ports(len(nodes)), strict=True):
-            settings = documented("redis-programs.md", heading, node)
-            directory = Path(stack.enter_context(TemporaryDirectory()))
-            (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", settings, source).replace("{port}", str(port)))
-            (directory / "settings").write_text(settings)
-            (directory / "node_modules").symlink_to(KITS / "node/18/node_modules")
+            directory = stack.enter_context(installed(node, heading, name, port))
             values = {"python": kit_python(), "apps_python": apps_python(), "name": name, "port": port}
             words = [word.format(**values) for word in command.split()]
             until_listening(stack.enter_context(running(words, cwd=directory, stdin=subprocess.DEVNULL)), port)
@@ -112,3 +120,9 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
 
 def get(url: str, cookies: httpx.Cookies | None = None) -> httpx.Response:
     return httpx.get(url, cookies=cookies, timeout=PATIENCE_SECONDS, trust_env=False, verify=TLS)
+
+
+def double_pops(cluster: Cluster) -> list[int]:
+    """Returns how many double pops each node has counted since its start."""
+    pages = "".join(get(f"{url}/metrics").text for url in cluster.urls)
+    return [int(count) for count in re.findall(r"^causeway_double_pops_total (\d+)$", pages, re.MULTILINE)]

@@ -9,7 +9,11 @@ from nodes import Cluster
 from support import DJANGO, FLASK, NODE, get, sites_at
 
 # The heading in the page, the file in apps/, and its command.
-LIMITERS = {"Flask-Limiter": ("limited_flask.py", FLASK), "rate-limit-redis": ("limited.mjs", NODE)}
+LIMITERS = {
+    "Flask-Limiter": ("limited_flask.py", FLASK),
+    "Flask-Limiter's moving window": ("limited_flask.py", FLASK),
+    "rate-limit-redis": ("limited.mjs", NODE),
+}
 APPS = LIMITERS | {"django-redis": ("django_app.py", DJANGO)}
 # As in the page.
 LIMIT = 100

@@ -1,0 +1,30 @@
+"""Celery's tasks, and a Flask site that sends them."""
+
+from celery import Celery
+from flask import Flask, request
+
+app: Celery
+# SETTINGS
+
+
+def record(name: str) -> str:
+    with open("runs", "a") as runs:
+        runs.write(f"{name}\n")
+    return name.upper()
+
+
+task = app.task(record, name="record")  # noqa: F821 (the settings define it)
+
+
+def send() -> str:
+    task.apply_async([request.args["name"]], ignore_result=True)
+    return "acknowledged"
+
+
+def call() -> str:
+    return str(task.delay(request.args["name"]).get())
+
+
+site = Flask(__name__)
+site.add_url_rule("/send", view_func=send)
+site.add_url_rule("/call", view_func=call)

@@ -1,0 +1,145 @@
+"""Celery with a producer at each node, and all workers at node 0."""
+
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from threading import Event
+
+import pytest
+
+from nodes import PATIENCE_SECONDS, Cluster, Node, until
+from support import apps_python, ask, double_pops, get, installed, running, sites_at
+
+SITE = "{apps_python} -m flask --app jobs:site run --host 127.0.0.1 --port {port}"
+WORKERS = 2
+# A step of the test lasts until each node that runs has acknowledged so many more tasks.
+TASKS_PER_STEP = 15
+MAX_TASKS_PER_PRODUCER = 100_000
+
+
+class Producer:
+    """Sends tasks through a site, one after the other."""
+
+    def __init__(self, site: str) -> None:
+        self.site = site
+        self.acknowledged: list[str] = []
+        self.failed: list[str] = []
+
+    def run(self, stop: Event) -> None:
+        for number in range(MAX_TASKS_PER_PRODUCER):
+            if stop.is_set():
+                return
+            name = f"{self.site}/{number}"
+            answer = get(f"{self.site}/send?name={name}")
+            (self.acknowledged if answer.is_success else self.failed).append(name)
+
+
+@contextmanager
+def producing(sites: list[str]) -> Iterator[list[Producer]]:
+    producers, stop = [Producer(site) for site in sites], Event()
+    with ThreadPoolExecutor(len(producers)) as pool:
+        futures = [pool.submit(producer.run, stop) for producer in producers]
+        try:
+            yield producers
+        finally:
+            stop.set()
+            for future in futures:
+                future.result()
+
+
+def until_more_acknowledged(*producers: Producer) -> None:
+    goals = {producer: len(producer.acknowledged) + TASKS_PER_STEP for producer in producers}
+    until(lambda: all(len(producer.acknowledged) >= goal for producer, goal in goals.items()) or None)
+
+
+@contextmanager
+def working(node: Node, runs: Path) -> Iterator[None]:
+    """Runs workers, which append the name of each task to a file. At the end, they finish their running tasks."""
+    with installed(node, "Celery", "jobs.py") as directory, ExitStack() as stack:
+        runs.touch()
+        (directory / "runs").symlink_to(runs)
+        command = [apps_python(), "-m", "celery", "--app=jobs:app", "worker", "--concurrency=2"]
+        workers = [
+            stack.enter_context(running([*command, f"--hostname=worker{number}"], cwd=directory))
+            for number in range(WORKERS)
+        ]
+        until(lambda: f"blocked_clients:{WORKERS}" in ask(node, "INFO", "clients").split() or None)
+        yield
+        for worker in workers:
+            worker.terminate()
+        assert [worker.wait(PATIENCE_SECONDS) for worker in workers] == [0] * WORKERS
+
+
+def until_all_ran(names: set[str], runs: Path) -> None:
+    """Waits as long as the workers make progress."""
+
+    def until_fewer_missing(than: int) -> int:
+        return until(lambda: now if (now := len(names.difference(runs.read_text().split()))) < than else None)
+
+    missing = len(names)
+    while missing > 0:
+        missing = until_fewer_missing(missing)
+
+
+@pytest.fixture(scope="module")
+def sites(cluster: Cluster) -> Iterator[list[str]]:
+    with sites_at(cluster.nodes, "Celery", "jobs.py", SITE) as sites:
+        yield sites
+
+
+def test_results_reach_every_node(cluster: Cluster, sites: list[str], tmp_path: Path) -> None:
+    with working(cluster.nodes[0], tmp_path / "runs"):
+        assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
+
+
+def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
+    """Cuts a node off, kills it, and then does both, while all producers send."""
+    node, others = cluster.nodes[victim], producers[:victim] + producers[victim + 1 :]
+    with cluster.without(victim):
+        until_more_acknowledged(*producers)
+    until_more_acknowledged(*producers)
+
+    node.kill()
+    until_more_acknowledged(*others)
+    node.start()
+    until_more_acknowledged(*producers)
+
+    with cluster.without(victim):
+        until_more_acknowledged(*producers)
+        node.kill()
+        # A cut link holds what was sent. Without that, the last tasks are only on the disk of the killed node.
+        for pair, link in cluster.links.items():
+            if victim in pair:
+                link.break_connections()
+        assert producers[victim].acknowledged[-1] not in runs.read_text().split()
+        until_more_acknowledged(*others)
+        node.start()
+        until_more_acknowledged(*producers)
+    until_more_acknowledged(*producers)
+
+
+def test_acknowledged_tasks_run_once_through_cuts_and_kills(cluster: Cluster, sites: list[str], tmp_path: Path) -> None:
+    home, runs = cluster.nodes[0], tmp_path / "runs"
+    with working(home, runs):
+        with producing(sites) as producers:
+            until_more_acknowledged(*producers)
+            for victim in 1, 2:
+                cut_and_kill(cluster, producers, victim, runs)
+            with cluster.without(0):
+                until_more_acknowledged(*producers)
+        acknowledged = {name for producer in producers for name in producer.acknowledged}
+        until_all_ran(acknowledged, runs)
+
+    times = Counter(runs.read_text().split())
+    failed = {name for producer in producers for name in producer.failed}
+    print(f"acknowledged: {[len(producer.acknowledged) for producer in producers]}, failed: {len(failed)}")
+    print(f"ran: {len(times)}, of them failed: {len(failed & times.keys())}")
+    assert acknowledged <= times.keys() <= acknowledged | failed
+    assert [name for name, count in times.items() if count > 1] == []
+    assert not producers[0].failed
+    cluster.until_equal()
+    # A second copy of a task could still be queued, or reserved by a worker.
+    assert [ask(node, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
+    assert double_pops(cluster) == [0] * 3
