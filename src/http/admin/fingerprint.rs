@@ -247,7 +247,7 @@ fn text(fingerprint: u128) -> String {
 mod tests {
     use super::*;
     use crate::causality::{Hlc, Incarnation, NodeId, Origin};
-    use crate::types::{CollectionType, Sibling};
+    use crate::types::{CollectionType, Score, Sibling, Value};
 
     fn siblings(values: &[(u32, u64, &str)]) -> Siblings {
         let sibling = |(node, arrival, value): &(u32, u64, &str)| {
@@ -277,6 +277,17 @@ mod tests {
             with(set, b"a", "1"),
         ];
         assert_eq!(std::collections::BTreeSet::from(all).len(), all.len());
+    }
+
+    #[test]
+    fn fingerprint_covers_scores() {
+        let with = |score| {
+            let dot = Origin::new(NodeId(0), Incarnation(7)).dot(1);
+            let member = Sibling::new(dot, Hlc(1), 1, Value::Score(Score::new(score).expect("it is a number")));
+            let element = Ok((Name::new(CollectionType::SortedSet, b"a"), Siblings::new(vec![member])));
+            key_fingerprint("k", &siblings(&[(0, 1, "")]), [element]).expect("nothing is read")
+        };
+        assert_ne!(with(1.0), with(1.0_f64.next_up()));
     }
 
     #[test]

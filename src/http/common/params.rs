@@ -65,12 +65,12 @@ pub(crate) struct PageOfElements;
 
 impl IntoParams for PageOfElements {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let kind = "Which collection to read if concurrent writes left both; default: the newer one";
+        let kind = "Which collection to read if concurrent writes left several; default: the newest one";
         let after = "The value of `next` in the previous page";
         let values = "`base64`: all names and values are in base64, whether they are text or not.";
         vec![
             required(ParameterIn::Query, "key", "The key", text().min_length(Some(1)).examples(["user/7"]).into()),
-            optional(ParameterIn::Query, "type", kind, text().enum_values(Some(["hash", "set"]))),
+            optional(ParameterIn::Query, "type", kind, text().enum_values(Some(["hash", "set", "zset", "list"]))),
             optional(ParameterIn::Query, "after", after, bounded("ElementCursor")),
             optional(ParameterIn::Query, "limit", "The most elements on a page; default 100.", bounded("PageLimit")),
             optional(ParameterIn::Query, "values", values, text().enum_values(Some(["base64"]))),

@@ -1,4 +1,4 @@
-//! `GET /elements`: the fields of a hash or the members of a set, a page at a time.
+//! `GET /elements`: the elements of a hash, a set, a sorted set or a list, a page at a time.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::http::common::values::ValueReader;
 use crate::http::common::view::{self, CatchingUp, Resolve, ValueBudget};
 use crate::types::{CollectionType, Element, Name, NameRange, ShownValue};
 
-/// A page of the elements of a hash or a set.
+/// A page of the elements of a collection.
 #[derive(Default, Serialize, ToSchema)]
 struct ElementsPage<'a> {
-    /// `hash` or `set`; `null` if the key has no value.
+    /// `hash`, `set`, `zset` (a sorted set) or `list`; `null` if the key has no value.
     #[serde(rename = "type")]
     #[schema(required)]
     kind: Option<&'static str>,
@@ -41,7 +41,8 @@ struct ElementsPage<'a> {
     next: Option<String>,
 }
 
-/// A field of a hash, or a member of a set. A member has only a name.
+/// A field of a hash has a name and a value, and a member of a set only a name. A member of a sorted set has a name and
+/// a score, and an element of a list only a value.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ElementOfPage)]
 struct ElementView {
@@ -53,24 +54,51 @@ struct ElementView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     name_base64: Option<String>,
-    /// The value of a field, unless `base64` has it.
+    /// The value, unless `base64` has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     value: Option<Arc<str>>,
-    /// The value of a field in base64.
+    /// The value in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     base64: Option<String>,
+    /// The score, unless `infinite_score` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = f64)]
+    score: Option<f64>,
+    /// `Infinity` or `-Infinity`, for which JSON has no numbers.
+    // Generated Java clients can't read a field that is either a number or a text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    infinite_score: Option<&'static str>,
 }
 
 impl ElementView {
     fn new(kind: CollectionType, element: &Element, encoding: Encoding) -> Self {
-        let name = encoding.encode_bytes(&element.name);
+        let name = match kind {
+            CollectionType::Hash | CollectionType::Set | CollectionType::SortedSet => {
+                encoding.encode_bytes(&element.name)
+            }
+            // Positions are internal.
+            CollectionType::List => Default::default(),
+        };
         let value = match kind {
             CollectionType::Hash | CollectionType::List => encoding.encode_bytes(&element.value),
             CollectionType::Set | CollectionType::SortedSet => Default::default(),
         };
-        Self { name: name.text, name_base64: name.base64, value: value.text, base64: value.base64 }
+        let (score, infinite_score) = match (kind == CollectionType::SortedSet).then(|| element.score().get()) {
+            Some(f64::INFINITY) => (None, Some("Infinity")),
+            Some(f64::NEG_INFINITY) => (None, Some("-Infinity")),
+            finite => (finite, None),
+        };
+        Self {
+            name: name.text,
+            name_base64: name.base64,
+            value: value.text,
+            base64: value.base64,
+            score,
+            infinite_score,
+        }
     }
 }
 
@@ -89,9 +117,10 @@ refusals!(
     &[Kind::MissingKey, Kind::BadParameter, Kind::NotACollection]
 );
 
-/// Read the elements of a hash or a set
+/// Read the elements of a hash, a set, a sorted set or a list
 ///
-/// Each page is as of one instant, but not all pages are as of the same. A page is also limited in bytes.
+/// A sorted set comes in the order of its scores, and a list in its own order. Each page is as of one instant, but not
+/// all pages are as of the same. A page is also limited in bytes.
 #[utoipa::path(
     get, path = "/elements", operation_id = "elements", tag = "data",
     params(PageOfElements, SessionHeaders),
@@ -139,14 +168,14 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
         _ => None,
     });
     let (collection, expiry) = wanted.ok_or_else(|| {
-        let detail = format!("the key has a value, but no {}", kind.map_or("hash or set", CollectionType::name));
+        let detail = format!("the key has a value, but no {}", kind.map_or("collection", CollectionType::name));
         Problem::new(Kind::NotACollection, detail).about(&key)
     })?;
     page.kind = Some(collection.kind.name());
     page.count = collection.len(&key, snapshot.records())?;
     page.expires_at = expiry.end().map(view::time);
 
-    let range = after.into_iter().fold(NameRange::of(collection.kind), NameRange::after);
+    let range = after.into_iter().fold(NameRange::in_order(collection.kind), NameRange::after);
     let (mut room, mut last) = (ValueBudget::new(max_bytes), None);
     for element in collection.elements(&key, snapshot.records(), &range) {
         let element = element?;
@@ -155,26 +184,23 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
             break;
         }
         page.elements.push(ElementView::new(collection.kind, &element, encoding));
-        last = Some(element.address);
+        last = Some(element);
     }
     Ok(view::json_of_state(catching_up, &page, page.context))
 }
 
 fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
-    match text {
-        "hash" => Ok(CollectionType::Hash),
-        "set" => Ok(CollectionType::Set),
-        other => Err(query::bad_value("type", other, "hash or set")),
-    }
+    let kind = CollectionType::ALL.into_iter().find(|kind| kind.name() == text);
+    kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset or list"))
 }
 
-/// A cursor is the address of an element. It is short however long the name is, and it includes the type.
-fn cursor(name: &Name) -> String {
-    URL_SAFE_NO_PAD.encode(name.as_bytes())
+/// A cursor is the ordered address of an element. It is short however long the name is, and it includes the type.
+fn cursor(element: &Element) -> String {
+    URL_SAFE_NO_PAD.encode(element.ordered_address().as_bytes())
 }
 
 fn name_of_cursor(text: &str, kind: Option<CollectionType>) -> Result<Name, Problem> {
     let name = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| Name::from_bytes(&bytes));
-    let name = name.filter(|name| !name.is_clearing() && kind.is_none_or(|kind| kind == name.kind()));
+    let name = name.filter(|name| NameRange::in_order(kind.unwrap_or(name.kind())).contains(name));
     name.ok_or_else(|| query::bad_value("after", text, "the value of 'next' in a page of the same type"))
 }

@@ -57,7 +57,13 @@ struct ListedKeyView {
     /// Whether the value is a set, as an array in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     set: bool,
-    /// Whether the map or set is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
+    /// Whether the value is a sorted set, as a map of members to scores in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    zset: bool,
+    /// Whether the value is a list, as an array in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    list: bool,
+    /// Whether the collection is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
 }
@@ -72,6 +78,8 @@ impl ListedKeyView {
             counter: matches!(shown.value, ShownValue::Counter(_)),
             map: collection == Some(CollectionType::Hash),
             set: collection == Some(CollectionType::Set),
+            zset: collection == Some(CollectionType::SortedSet),
+            list: collection == Some(CollectionType::List),
             too_large,
             ..Self::default()
         }

@@ -73,6 +73,10 @@ struct EntryView<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     set: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    zset: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    list: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
     replaces: Vec<String>,
 }
@@ -99,6 +103,8 @@ impl<'a> EntryView<'a> {
             expires_at: current.shown.as_ref().and_then(|(_, end)| *end).map(time),
             map: kind == CollectionType::Hash,
             set: kind == CollectionType::Set,
+            zset: kind == CollectionType::SortedSet,
+            list: kind == CollectionType::List,
             ..Self::new(&entry.key, value.unwrap_or_default())
         };
         view.replace(&current.earlier_heads);

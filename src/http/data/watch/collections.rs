@@ -1,4 +1,4 @@
-//! The hashes and sets in the events of a watch. An op has only the elements that it changed, so an event shows the
+//! The collections in the events of a watch. An op has only the elements that it changed, so an event shows the
 //! collection as the store has it when the event is made.
 
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use crate::support::api::{Api, send};
 use crate::support::tokens::{self, issue};
 
 /// Sends a `GET`, checks the answer against the OpenAPI document, and returns its JSON.
-async fn get(api: &Api, path: &str, status: u16) -> Value {
+pub(super) async fn get(api: &Api, path: &str, status: u16) -> Value {
     let answer = api.get(path).await;
     assert_eq!(answer.status, status, "{path}: {:.300}", answer.body);
     let header = |name: &str| answer.header(name).map(str::to_owned);
@@ -19,13 +19,13 @@ async fn get(api: &Api, path: &str, status: u16) -> Value {
     answer.json()
 }
 
-async fn read_many(api: &Api, query: &str, keys: Value) -> Value {
+pub(super) async fn read_many(api: &Api, query: &str, keys: Value) -> Value {
     let request = api.request(Method::POST, &format!("/read{query}")).header("content-type", "application/json");
     send(request.body(json!({"keys": keys}).to_string())).await.unwrap().json()
 }
 
 /// Returns the elements of each page.
-async fn pages(api: &Api, query: &str) -> Vec<Vec<Value>> {
+pub(super) async fn pages(api: &Api, query: &str) -> Vec<Vec<Value>> {
     let (mut pages, mut after) = (Vec::new(), String::new());
     for _ in 0..100 {
         let page = get(api, &format!("/elements?{query}{after}"), 200).await;

@@ -1,4 +1,4 @@
-//! The events of counters, hashes and sets.
+//! The events of counters and collections.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,11 @@ struct Follower {
     copy: BTreeMap<(String, String), Value>,
 }
 
+const COLLECTION_FLAGS: [&str; 4] = ["map", "set", "zset", "list"];
+
 /// Returns the kind and the bytes of a sibling or an entry.
 fn brief(value: &Value) -> Value {
-    let kind = ["counter", "map", "set"].into_iter().find(|kind| value[kind] == true);
+    let kind = COLLECTION_FLAGS.into_iter().chain(["counter"]).find(|kind| value[kind] == true);
     json!([kind, if value["value"].is_string() { &value["value"] } else { &value["base64"] }])
 }
 
@@ -62,7 +64,8 @@ impl Follower {
             let answer = api.get(&format!("/keys/{key}?{query}")).await;
             if answer.status == 404 { Vec::new() } else { answer.json()["siblings"].as_array().unwrap().clone() }
         };
-        let collections = read("values=base64").await.into_iter().filter(|it| it["map"] == true || it["set"] == true);
+        let is_collection = |it: &Value| COLLECTION_FLAGS.iter().any(|flag| it[flag] == true);
+        let collections = read("values=base64").await.into_iter().filter(is_collection);
         let mut shown: Vec<_> = read("resolve=all").await.into_iter().chain(collections).map(|it| brief(&it)).collect();
         let mut copied: Vec<_> = self.copy.iter().filter(|((of, _), _)| of == key).map(|(_, it)| it.clone()).collect();
         shown.sort_by_key(Value::to_string);
@@ -86,15 +89,30 @@ const COMMANDS: [&str; 10] = [
 ];
 const BEFORE: [&str; 5] = ["DEL K", "SET K 5", "INCRBY K 100", "HSET K a 1 b 2; EXPIRE K 8000", "SADD K x"];
 
+/// Like [`COMMANDS`] and [`BEFORE`], for sorted sets and lists.
+const ORDERED_COMMANDS: [&str; 8] =
+    ["DEL K", "SET K text", "ZADD K 3 c", "ZINCRBY K 5 a", "ZPOPMIN K", "LPUSH K z", "LPOP K", "RPOP K"];
+const ORDERED_BEFORE: [&str; 3] = ["DEL K", "ZADD K 1 a 2 b", "RPUSH K x y"];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_stays_right_through_concurrent_writes() {
+    follow_concurrent_writes(&BEFORE, &COMMANDS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_sorted_sets_and_lists_stays_right() {
+    follow_concurrent_writes(&ORDERED_BEFORE, &ORDERED_COMMANDS).await;
+}
+
+async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
     let (cluster, ports) = cluster(&[]).await;
     let (mut clients, mut followers) = (ports.map(Client::connect), Vec::new());
     for node in 0..2 {
         followers.push(Follower::start(cluster.api(node)).await);
     }
-    let pairs = COMMANDS.iter().flat_map(|one| COMMANDS.map(|other| [*one, other]));
-    let cases: Vec<_> = pairs.flat_map(|[one, other]| BEFORE.map(|before| [before, one, other, "DEL K"])).collect();
+    let pairs = commands.iter().flat_map(|one| commands.iter().map(move |other| [*one, *other]));
+    let cases: Vec<_> =
+        pairs.flat_map(|[one, other]| before.iter().map(move |before| [*before, one, other, "DEL K"])).collect();
     let key = |case: &[&str; 4]| case[..3].join("/").replace([' ', ';'], "");
     for steps in [&[(0, 1)][..], &[(1, 0), (2, 1)], &[(3, 2)]] {
         cluster.cut_off(0);
