@@ -1,9 +1,10 @@
-"""Hashes and sets, which Redis clients write."""
+"""Collections, which Redis clients write."""
 
 from __future__ import annotations
 
 import asyncio
 import socket
+from math import inf
 from typing import TYPE_CHECKING
 
 import pytest
@@ -52,6 +53,25 @@ def test_members_of_several_pages_are_listed(shared: Cluster, client: Client, ke
 
     assert list(client.session().elements(key)) == asyncio.run(listed()) == [Element(member) for member in members]
     assert client.session().read_bytes(key)[0].set
+
+
+def test_sorted_set_is_listed_by_score(shared: Cluster, client: Client, key: str) -> None:
+    redis(shared, "ZADD", key, b"inf", b"a", b"0.1", b"\xff", b"0", b"c", b"-inf", b"d")
+    session = client.session()
+    scores = [(b"d", -inf), (b"c", 0.0), (b"\xff", 0.1), (b"a", inf)]
+    assert list(session.elements(key)) == [Element(name, score=score) for name, score in scores]
+    assert [(item.zset, item.map) for item in session.items(key)] == [(True, False)]
+
+
+def test_list_is_listed_in_order(shared: Cluster, client: Client, key: str) -> None:
+    values = [b"y", b"", b"\xff"] * 350
+    with client.watch(key=key) as watch:
+        assert next(watch).kind == "start"
+        redis(shared, "RPUSH", key, *values)
+        (entry,) = next(watch).entries
+    assert (entry.list, entry.set) == (True, False)
+    assert list(client.session().elements(key)) == [Element(b"", value) for value in values]
+    assert client.session().read_bytes(key)[0].list
 
 
 def test_watch_does_not_take_a_large_set_for_a_delete(shared: Cluster, client: Client, key: str) -> None:

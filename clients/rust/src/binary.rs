@@ -34,7 +34,13 @@ pub struct BinarySibling {
     /// Whether the value is a set of the Redis protocol, as an array in MessagePack.
     #[serde(default)]
     pub set: bool,
-    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// Whether the value is a sorted set of the Redis protocol, as a map of members to scores in MessagePack.
+    #[serde(default)]
+    pub zset: bool,
+    /// Whether the value is a list of the Redis protocol, as an array in MessagePack.
+    #[serde(default)]
+    pub list: bool,
+    /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]
     pub too_large: bool,
@@ -83,7 +89,13 @@ pub struct Item {
     /// Whether the value is a set of the Redis protocol, as an array in MessagePack.
     #[serde(default)]
     pub set: bool,
-    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// Whether the value is a sorted set of the Redis protocol, as a map of members to scores in MessagePack.
+    #[serde(default)]
+    pub zset: bool,
+    /// Whether the value is a list of the Redis protocol, as an array in MessagePack.
+    #[serde(default)]
+    pub list: bool,
+    /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]
     pub too_large: bool,

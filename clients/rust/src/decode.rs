@@ -1,10 +1,11 @@
-//! Decodes the JSON fields that nodes send as text: times and bytes.
+//! Decodes the JSON fields that nodes send as text: times, bytes and scores.
 
 use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
 pub(crate) fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {
     humantime::parse_rfc3339(&String::deserialize(deserializer)?).map_err(Error::custom)
@@ -18,6 +19,15 @@ pub(crate) fn optional_time<'de, D: Deserializer<'de>>(deserializer: D) -> Resul
 pub(crate) fn optional_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u8>>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
     text.map(|text| BASE64_STANDARD.decode(text).map_err(Error::custom)).transpose()
+}
+
+/// Parses a number, `"Infinity"` or `"-Infinity"`. The parser of `serde_json` can be wrong in the last digit.
+pub(crate) fn optional_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let parse = |json: Box<RawValue>| {
+        let score = json.get().trim_matches('"').parse().ok().filter(|score: &f64| !score.is_nan());
+        score.ok_or_else(|| Error::custom("a score is not a number"))
+    };
+    Option::deserialize(deserializer)?.map(parse).transpose()
 }
 
 /// Returns the bytes of an object that has either the field `value` or the field `base64`.

@@ -1,19 +1,24 @@
-//! The elements of hashes and sets.
+//! The elements of hashes, sets, sorted sets and lists.
 
 use serde::Deserialize;
 
 use crate::decode;
 
-/// A field of a hash or a member of a set, from [`Session::elements`](crate::Session::elements).
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+/// An element of a collection, from [`Session::elements`](crate::Session::elements).
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "ElementFields")]
 #[non_exhaustive]
 pub struct Element {
-    /// The name of the field, or the member; text is in UTF-8.
+    /// The name of the field, or the member; text is in UTF-8. It is empty in a list.
     pub name: Vec<u8>,
-    /// The value of the field; `None` for a member of a set.
+    /// The value in a hash or a list; `None` for a member of a set or a sorted set.
     pub value: Option<Vec<u8>>,
+    /// The score of a member of a sorted set, which may be infinite; `None` for other elements.
+    pub score: Option<f64>,
 }
+
+// A score is never NaN.
+impl Eq for Element {}
 
 impl Element {
     /// Returns the name, if it is text.
@@ -35,13 +40,20 @@ struct ElementFields {
     value: Option<String>,
     #[serde(default, deserialize_with = "decode::optional_base64")]
     base64: Option<Vec<u8>>,
+    #[serde(default, deserialize_with = "decode::optional_score")]
+    score: Option<f64>,
+    #[serde(default, deserialize_with = "decode::optional_score")]
+    infinite_score: Option<f64>,
 }
 
 impl TryFrom<ElementFields> for Element {
     type Error = &'static str;
 
-    fn try_from(ElementFields { name, name_base64, value, base64 }: ElementFields) -> Result<Self, Self::Error> {
-        let name = name_base64.or(name.map(String::into_bytes)).ok_or("an element has no name")?;
-        Ok(Self { name, value: base64.or(value.map(String::into_bytes)) })
+    fn try_from(fields: ElementFields) -> Result<Self, Self::Error> {
+        let ElementFields { name, name_base64, value, base64, score, infinite_score } = fields;
+        match (name_base64.or(name.map(String::into_bytes)), base64.or(value.map(String::into_bytes))) {
+            (None, None) => Err("an element has neither a name nor a value"),
+            (name, value) => Ok(Self { name: name.unwrap_or_default(), value, score: score.or(infinite_score) }),
+        }
     }
 }

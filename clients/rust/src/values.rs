@@ -352,7 +352,13 @@ pub struct Entry {
     /// Like `map`, for a set, which is an array in MessagePack.
     #[serde(default)]
     pub set: bool,
-    /// Whether the hash or set is too large to be sent whole. Its bytes are then empty: use
+    /// Like `map`, for a sorted set, which is a map of members to scores in MessagePack.
+    #[serde(default)]
+    pub zset: bool,
+    /// Like `map`, for a list, which is an array in MessagePack.
+    #[serde(default)]
+    pub list: bool,
+    /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]
     pub too_large: bool,

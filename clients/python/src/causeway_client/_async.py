@@ -240,7 +240,7 @@ class AsyncSession:
                 return
 
     async def elements(self, key: str, *, timeout: float | None = None) -> AsyncIterator[Element]:
-        """List the fields of a hash or the members of a set, as `Session.elements` does."""
+        """List the elements of a collection, as `Session.elements` does."""
         after: str | None = None
         while True:
             page, after = await self._run(self._core.elements(key, after, timeout))

@@ -38,7 +38,8 @@ def item(members: Mapping[str, Any]) -> Item:
 
 def element(members: Mapping[str, Any]) -> Element:
     """Parse an element of a page in base64."""
-    return Element(b64decode(members["name_base64"], validate=True), _binary(members))
+    score = float(members["infinite_score"]) if "infinite_score" in members else members.get("score")
+    return Element(b64decode(members.get("name_base64", ""), validate=True), _binary(members), score)
 
 
 def entry(members: Mapping[str, Any]) -> Entry:
@@ -72,7 +73,7 @@ def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
 
 
 def _flags(members: Mapping[str, Any]) -> dict[str, bool]:
-    return {flag: members.get(flag, False) for flag in ("counter", "map", "set", "too_large")}
+    return {flag: members.get(flag, False) for flag in ("counter", "map", "set", "zset", "list", "too_large")}
 
 
 def _binary(members: Mapping[str, Any]) -> bytes | None:

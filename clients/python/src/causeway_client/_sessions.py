@@ -157,7 +157,7 @@ class SessionCore:
         return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
 
     def elements(self, key: str, after: str | None, timeout: float | None) -> Program[tuple[list[Element], str | None]]:
-        """List the elements of a hash or a set: a page, and where the next one begins."""
+        """List the elements of a collection: a page, and where the next one begins."""
         path = _path("/elements", {"key": key, "after": after, "limit": 1000, "values": "base64"})
 
         def parse(body: Mapping[str, Any]) -> tuple[list[Element], str | None]:

@@ -278,9 +278,9 @@ class Session:
                 return
 
     def elements(self, key: str, *, timeout: float | None = None) -> Iterator[Element]:
-        """List the fields of a hash or the members of a set; nothing if the key has no value.
+        """List the elements of a hash, a set, a sorted set (by score) or a list; nothing if the key has no value.
 
-        Each page is as of one instant. Of a hash and a set that were written concurrently, it lists the newer.
+        Each page is as of one instant. Of concurrent collections of several types, it lists the newest.
         """
         after: str | None = None
         while True:

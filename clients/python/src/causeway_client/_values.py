@@ -25,8 +25,8 @@ class Sibling(Generic[Value]):
     `dot` is the name of the write that made it, `node` where that was accepted, and `written_at` when, by that
     node's clock. `arrival` is the place in the order in which values reached the node that was asked.
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
-    A `map` is a hash of the Redis protocol, and a `set` a set, in MessagePack; only a read of bytes returns them. One
-    that is `too_large` has an empty value: read it with `elements`.
+    `map`, `set`, `zset` and `list` mark a hash, a set, a sorted set and a list of the Redis protocol, in MessagePack;
+    only a read of bytes returns them. One that is `too_large` has an empty value: read it with `elements`.
     """
 
     value: Value
@@ -39,6 +39,8 @@ class Sibling(Generic[Value]):
     map: bool = False
     set: bool = False
     too_large: bool = False
+    zset: bool = False
+    list: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +97,8 @@ class Item:
     map: bool = False
     set: bool = False
     too_large: bool = False
+    zset: bool = False
+    list: bool = False
 
     @property
     def data(self) -> bytes:
@@ -104,10 +108,15 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class Element:
-    """A field of a hash, or a member of a set, which has no `value`. Text is in UTF-8."""
+    """An element of a collection. Text is in UTF-8.
+
+    A field of a hash has a `name` and a `value`, and a member of a set only a `name`. A member of a sorted set has a
+    `name` and a `score`, which may be infinite. An element of a list has a `value`, and its `name` is empty.
+    """
 
     name: bytes
     value: bytes | None = None
+    score: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,8 +165,8 @@ class Entry:
     `value` is `None` if the write `deleted` the key, or if the value is not text: then it is in `binary`. `replaces`
     are the dots of the siblings whose place it takes. The value of a `counter` is the node's sum after the write.
     `expires_at` is the expiry that the value was written with; a touch changes it without an event.
-    A `map` or a `set` is the whole collection in MessagePack, as the node had it when it sent the event. One that is
-    `too_large` has empty bytes: read it with `elements`.
+    A `map`, `set`, `zset` or `list` is the whole collection in MessagePack, as the node had it when it sent the event.
+    One that is `too_large` has empty bytes: read it with `elements`.
     """
 
     key: str
@@ -169,6 +178,8 @@ class Entry:
     map: bool = False
     set: bool = False
     too_large: bool = False
+    zset: bool = False
+    list: bool = False
 
     @property
     def data(self) -> bytes | None:

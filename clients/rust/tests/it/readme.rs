@@ -63,7 +63,7 @@ async fn readme_code_runs() -> Result<(), Box<dyn StdError>> {
     {
         let mut elements = session.elements("user/7/profile");
         while let Some(element) = elements.try_next().await? {
-            println!("{:?} {:?}", element.name_text(), element.value_text()); // a member of a set has no value
+            println!("{:?} {:?} {:?}", element.name_text(), element.value_text(), element.score);
         }
     }
 

@@ -87,6 +87,31 @@ async fn elements_of_several_pages_are_listed() {
 }
 
 #[tokio::test]
+async fn sorted_sets_and_lists_are_listed_in_order() {
+    let cluster = Cluster::start().await;
+    let mut session = cluster.client().session();
+    let mut watch = cluster.client().watch_key("q");
+    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
+    // `serde_json` would round this number to its neighbour.
+    let score = 51.248_178_375_505_404;
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    redis.write_all(format!("ZADD z inf a {score} b -inf c\r\nRPUSH q y \"\" y\r\n").as_bytes()).await.unwrap();
+    let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("the watch shows no change") };
+    assert_eq!((change.entries[0].list, change.entries[0].zset), (true, false));
+    let list = until("the list is written", async || session.read_bytes("q").await.unwrap().siblings.pop()).await;
+    assert_eq!((list.list, list.set), (true, false));
+    let item = session.items("z").try_next().await.unwrap().unwrap();
+    assert_eq!((item.zset, item.map), (true, false));
+
+    let members: Vec<Element> = session.elements("z").try_collect().await.unwrap();
+    let scores: Vec<_> = members.iter().map(|it| (it.name_text().unwrap(), it.score.unwrap())).collect();
+    assert_eq!(scores, [("c", f64::NEG_INFINITY), ("b", score), ("a", f64::INFINITY)]);
+    let listed: Vec<Element> = session.elements("q").try_collect().await.unwrap();
+    assert_eq!(listed.iter().filter_map(Element::value_text).collect::<Vec<_>>(), ["y", "", "y"]);
+    assert!(listed.iter().all(|element| element.name.is_empty() && element.score.is_none()));
+}
+
+#[tokio::test]
 async fn key_watch_distinguishes_bytes_from_deletes() {
     let cluster = Cluster::start().await;
     let mut session = cluster.client().session();
