@@ -31,7 +31,7 @@ pub struct GetArgs {
     /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
     #[arg(long, requires = "json", conflicts_with_all = ["all", "newest"])]
     base64: bool,
-    /// Prints a hash or a set with one element per line, as on a terminal; without it, a pipe or a file gets MessagePack
+    /// Prints a hash, a set, a sorted set or a list with one element per line, as on a terminal; without it, a pipe or a file gets MessagePack
     #[arg(long, conflicts_with_all = ["all", "json"])]
     elements: bool,
     #[command(flatten)]
@@ -42,6 +42,8 @@ pub struct GetArgs {
 
 #[derive(Deserialize)]
 struct ElementsAnswer {
+    #[serde(rename = "type")]
+    kind: Option<String>,
     elements: Vec<Element>,
     next: Option<String>,
 }
@@ -103,7 +105,8 @@ async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CommandErr
         }
         get.session.accept(&answer)?;
         let page: ElementsAnswer = parse(&answer)?;
-        output::bytes(page.elements.iter().map(line_of).collect::<String>().as_bytes())?;
+        let has_names = page.kind.as_deref() != Some("list");
+        output::bytes(page.elements.iter().map(|it| line_of(it, has_names)).collect::<String>().as_bytes())?;
         after = page.next;
         if after.is_none() {
             return Ok(true);
@@ -111,10 +114,11 @@ async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CommandErr
     }
 }
 
-/// A tab separates name and value. Neither contains one, because control characters are escaped.
-fn line_of(element: &Element) -> String {
-    let value = element.value.as_deref().map(|value| format!("\t{}", output::escaped_bytes(value)));
-    format!("{}{}\n", output::escaped_bytes(&element.name), value.unwrap_or_default())
+/// A tab separates the name from the value or the score. None contains one, because control characters are escaped.
+fn line_of(element: &Element, has_name: bool) -> String {
+    let name = has_name.then(|| output::escaped_bytes(&element.name));
+    let columns = [name, element.value.as_deref().map(output::escaped_bytes), element.score.map(output::score)];
+    columns.into_iter().flatten().collect::<Vec<_>>().join("\t") + "\n"
 }
 
 fn table(answer: BinarySiblings) -> Result<(), CommandError> {

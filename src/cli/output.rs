@@ -77,6 +77,12 @@ pub(super) fn escaped_bytes(value: &[u8]) -> String {
     str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), escaped)
 }
 
+/// Returns the fewest digits that give the same score again, or `inf` or `-inf`.
+pub(super) fn score(score: f64) -> String {
+    // Unlike `Display`, `Debug` gives very large and very small numbers an exponent.
+    format!("{score:?}").trim_end_matches(".0").to_owned()
+}
+
 pub(super) fn time(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use causeway_client::{BinarySibling, Entry, Item};
-use rmp::decode::{read_array_len, read_bin_len, read_map_len, read_str_len};
+use rmp::decode::{read_array_len, read_bin_len, read_f64, read_map_len, read_str_len};
 
 use super::output::{self, Cell};
 
@@ -16,25 +16,27 @@ pub(super) struct PrintedValue<'a> {
     counter: bool,
     map: bool,
     set: bool,
+    zset: bool,
+    list: bool,
     too_large: bool,
     expires_at: Option<SystemTime>,
 }
 
 impl<'a> PrintedValue<'a> {
     pub(super) fn of_sibling(sibling: &'a BinarySibling) -> Self {
-        let &BinarySibling { ref value, counter, map, set, too_large, expires_at, .. } = sibling;
-        Self { bytes: value, counter, map, set, too_large, expires_at }
+        let &BinarySibling { ref value, counter, map, set, zset, list, too_large, expires_at, .. } = sibling;
+        Self { bytes: value, counter, map, set, zset, list, too_large, expires_at }
     }
 
     pub(super) fn of_item(item: &'a Item) -> Self {
-        let &Item { ref value, counter, map, set, too_large, expires_at, .. } = item;
-        Self { bytes: value, counter, map, set, too_large, expires_at }
+        let &Item { ref value, counter, map, set, zset, list, too_large, expires_at, .. } = item;
+        Self { bytes: value, counter, map, set, zset, list, too_large, expires_at }
     }
 
     /// Returns `None` for a delete.
     pub(super) fn of_entry(entry: &'a Entry) -> Option<Self> {
-        let &Entry { counter, map, set, too_large, expires_at, .. } = entry;
-        Some(Self { bytes: entry.bytes()?, counter, map, set, too_large, expires_at })
+        let &Entry { counter, map, set, zset, list, too_large, expires_at, .. } = entry;
+        Some(Self { bytes: entry.bytes()?, counter, map, set, zset, list, too_large, expires_at })
     }
 
     /// Returns the kind of the value, unless it is plain text.
@@ -43,6 +45,8 @@ impl<'a> PrintedValue<'a> {
             Self { counter: true, .. } => Some("counter"),
             Self { map: true, .. } => Some("hash"),
             Self { set: true, .. } => Some("set"),
+            Self { zset: true, .. } => Some("zset"),
+            Self { list: true, .. } => Some("list"),
             Self { bytes, .. } => str::from_utf8(bytes).is_err().then_some("bytes"),
         }
     }
@@ -52,7 +56,7 @@ impl<'a> PrintedValue<'a> {
         if self.too_large {
             return "(too large for this list: use `causeway get`)".to_owned();
         }
-        let elements = (self.map || self.set).then(|| self.elements()).flatten();
+        let elements = (self.map || self.set || self.zset || self.list).then(|| self.elements()).flatten();
         elements.map_or_else(|| output::shown_bytes(self.bytes), |elements| output::shown(&elements))
     }
 
@@ -62,13 +66,17 @@ impl<'a> PrintedValue<'a> {
         vec![expiry.into(), self.kind().unwrap_or("text").into(), self.preview().into()]
     }
 
-    /// Lists the first elements; `None` if the bytes are not the MessagePack of a hash or a set.
+    /// Lists the first elements; `None` if the bytes are not the MessagePack of a collection.
     fn elements(&self) -> Option<String> {
         let rest = &mut &*self.bytes;
-        let count = if self.map { read_map_len(rest) } else { read_array_len(rest) }.ok()?;
+        let count = if self.map || self.zset { read_map_len(rest) } else { read_array_len(rest) }.ok()?;
         let mut element = |_| {
             let name = output::shown_bytes(next_string(rest)?);
-            Some(if self.map { format!("{name}={}", output::shown_bytes(next_string(rest)?)) } else { name })
+            Some(match self {
+                Self { map: true, .. } => format!("{name}={}", output::shown_bytes(next_string(rest)?)),
+                Self { zset: true, .. } => format!("{name}={}", output::score(read_f64(rest).ok()?)),
+                _ => name,
+            })
         };
         Some((0..count).take(MAX_ELEMENTS).map(&mut element).collect::<Option<Vec<_>>>()?.join(", "))
     }

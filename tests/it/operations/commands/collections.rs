@@ -1,4 +1,4 @@
-//! Commands with hashes and sets.
+//! Commands with collections.
 
 use super::ask;
 use super::follow::{Following, rows};
@@ -20,6 +20,28 @@ async fn commands_print_elements() {
     assert_eq!(listed, [["h", "1", "never", "hash", r"a=x\ty, b=\xff\x00\r\n"], ["s", "1", "never", "set", "m, n"]]);
     let watch = Following::start(port, &["watch", "--key", "s", "--after", "0"]);
     watch.until(|lines| lines.iter().any(|line| line.ends_with("s (set) = m, n"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_print_sorted_sets_and_lists_in_order() {
+    let (cluster, ports) = cluster(&[]).await;
+    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
+    client.call(r#"ZADD z 1e300 a 100 b 0.1 c -inf d; RPUSH q y "\xff\x00\r\n" "" y"#);
+    assert_eq!(ask(port, &["get", "z", "--elements"]).printed(), "d\t-inf\nc\t0.1\nb\t100\na\t1e300\n");
+    assert_eq!(ask(port, &["get", "q", "--elements"]).printed(), "y\n\\xff\\x00\\r\\n\n\ny\n");
+
+    let (list, zset) = (r"y, \xff\x00\r\n, , y", "d=-inf, c=0.1, b=100, a=1e300");
+    let listed = rows(&ask(port, &["keys", "--values"]).printed(), "KEY");
+    assert_eq!(listed, [["q", "1", "never", "list", list], ["z", "1", "never", "zset", zset]]);
+    assert_eq!(rows(&ask(port, &["get", "z", "--all"]).printed(), "WRITTEN AT")[0][4..], ["zset", zset]);
+    let watch = Following::start(port, &["watch", "--after", "0"]);
+    for change in [format!("z (zset) = {zset}"), format!("q (list) = {list}")] {
+        watch.until(|lines| lines.iter().any(|line| line.ends_with(&change))).await;
+    }
+
+    client.call_in_batches("LPUSH long", (0..1_050).map(|job| job.to_string()));
+    let expected: String = (0..1_050).rev().map(|job| format!("{job}\n")).collect();
+    assert!(ask(port, &["get", "long", "--elements"]).printed() == expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
