@@ -114,7 +114,8 @@ function textOf(base64) {
 
 /** Gives each sibling of a key its `value`: the text, or null if its bytes are not text. */
 function decoded(found) {
-  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: sibling.map || sibling.set ? null : textOf(sibling.base64) })) };
+  const valueOf = ({ map, set, zset, list, base64 }) => (map || set || zset || list ? null : textOf(base64));
+  return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: valueOf(sibling) })) };
 }
 
 export async function conflicts(parameters) {

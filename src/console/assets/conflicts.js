@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
-import { collectionType, content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { COLLECTIONS, collectionType, content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 20;
@@ -171,13 +171,13 @@ export class Conflicts {
   }
 }
 
-/** A hash or a set can't be chosen, because HTTP can't write one. */
+/** A collection can't be chosen, because HTTP can't write one. */
 function option(name, id, sibling) {
   const type = collectionType(sibling);
   return h("div", { class: "option", "data-key": type ?? sibling.dot },
     h("input", { type: "radio", name, value: sibling.dot, id: `value-${id}`, disabled: type !== null }),
     h("div", {}, h("label", { for: `value-${id}` }, content(sibling)), metadata(sibling),
-      type ? h("p", { class: "muted" }, `This page can't keep a ${type}. A Redis write keeps the newest value, and removes the others.`) : null));
+      type ? h("p", { class: "muted" }, `This page can't keep a ${COLLECTIONS[type].name}. A Redis write keeps the newest value, and removes the others.`) : null));
 }
 
 function own(name, index, siblings) {

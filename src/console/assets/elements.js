@@ -1,9 +1,8 @@
-// Shows the fields of a hash or the members of a set, a page at a time.
+// Shows the elements of a collection, a page at a time.
 
 import * as api from "./api.js";
 import { h, problem } from "./dom.js";
-import { textOrBytes } from "./values.js";
-import { count } from "./words.js";
+import { collectionSummary, textOrBytes } from "./values.js";
 
 const PAGE = 100;
 
@@ -42,21 +41,26 @@ export class Elements {
   view() {
     const page = this.#page;
     if (!page) return this.#error ? problem(this.#error) : h("p", { class: "muted" }, "Loading.");
-    const [isHash, cursors] = [this.#type === "hash", this.#cursors];
+    const cursors = this.#cursors;
     const button = (label, target) => h("button", { type: "button", disabled: !target, onclick: () => this.#go(target) }, label);
     const hasNext = page.next !== null && page.next !== cursors.at(-1);
     return [
-      h("p", { class: "muted" }, `a ${this.#type} of ${count(page.count, isHash ? "field" : "member")}`),
+      h("p", { class: "muted" }, collectionSummary(this.#type, page.count)),
       this.#error ? problem(this.#error) : null,
-      h("ul", { class: "elements", "data-key": "elements" }, page.elements.map((element) => item(element, isHash))),
+      h("ul", { class: "elements", "data-key": "elements" }, page.elements.map(item)),
       cursors.length === 1 && !hasNext ? null : h("p", { class: "line", "data-key": "pages" },
         button("Previous page", cursors.length > 1 && cursors.slice(0, -1)), button("Next page", hasNext && [...cursors, page.next])),
     ];
   }
 }
 
-function item(element, isHash) {
+/** An element of a list has no name, and gets no `data-key`, because its value may repeat. */
+function item(element) {
   const { name, name_base64, value, base64 } = element;
-  return h("li", { "data-key": JSON.stringify(element) }, h("div", {}, textOrBytes(name, name_base64)),
-    isHash ? h("div", {}, textOrBytes(value, base64)) : null);
+  const score = element.score ?? element.infinite_score;
+  const [hasName, hasValue] = [(name ?? name_base64) !== undefined, (value ?? base64) !== undefined];
+  return h("li", hasName ? { "data-key": JSON.stringify(element) } : {},
+    hasName ? h("div", {}, textOrBytes(name, name_base64)) : null,
+    hasValue ? h("div", {}, textOrBytes(value, base64)) : null,
+    score === undefined ? null : h("div", {}, String(score)));
 }

@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import { h, keyLink, render, writeLink } from "./dom.js";
 import { Stream } from "./live.js";
-import { content } from "./values.js";
+import { collectionType, content } from "./values.js";
 import { count, nodeName, when } from "./words.js";
 
 /** How many changes the feed keeps. It drops the oldest first. */
@@ -156,8 +156,8 @@ function item({ dot, node, written_at, entries }) {
 
 /** Shows an expiry without a countdown, because the feed does not learn of touches. */
 function entry(change) {
-  const { key, value, base64, expires_at, counter, map, set, too_large, replaces } = change;
+  const { key, value, base64, expires_at, counter, too_large, replaces } = change;
   return h("p", { class: "entry" }, keyLink(key), value === null && !base64 && !too_large ? h("i", { class: "muted" }, " deleted") : [" = ", content(change)],
     expires_at ? h("small", { class: "muted" }, " set to expire at ", when(expires_at)) : null,
-    replaces.length > 1 && !counter && !map && !set ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
+    replaces.length > 1 && !counter && !collectionType(change) ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
 }

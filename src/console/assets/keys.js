@@ -19,7 +19,7 @@ export class Keys {
   #requestCount = 0;
   #key = null;
   #held = null;
-  /** The pages of the key's hash and set, by type. */
+  /** The pages of the key's collections, by type. */
   #elements = new Map();
   #error = null;
   /** The error of the last write. A successful read does not clear it. */

@@ -1,4 +1,4 @@
-// Shows values of every kind (text, other bytes, counters, hashes, sets) and their expiries.
+// Shows values of every kind (text, other bytes, counters, collections) and their expiries.
 
 import * as clock from "./clock.js";
 import { h, text, writeLink } from "./dom.js";
@@ -7,16 +7,30 @@ import { count, duration, nodeName, when } from "./words.js";
 /** How many bytes of a value that is not text are shown. */
 const PREVIEW_BYTES = 16;
 
-/** Returns "hash" or "set" for a sibling or a change that is one, otherwise null. */
-export function collectionType({ map, set }) {
-  return map ? "hash" : set ? "set" : null;
+/** For each type of collection: its flag in a sibling or a change, its name, and the word for its elements. */
+export const COLLECTIONS = {
+  hash: { flag: "map", name: "hash", element: "field" },
+  set: { flag: "set", name: "set", element: "member" },
+  zset: { flag: "zset", name: "sorted set", element: "member" },
+  list: { flag: "list", name: "list", element: "element" },
+};
+
+/** Returns the type of a sibling or a change that is a collection, otherwise null. */
+export function collectionType(shown) {
+  return Object.keys(COLLECTIONS).find((type) => shown[COLLECTIONS[type].flag]) ?? null;
+}
+
+/** Returns a text such as "a hash of 2 fields". */
+export function collectionSummary(type, size) {
+  const { name, element } = COLLECTIONS[type];
+  return `a ${name} of ${count(size, element)}`;
 }
 
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */
 export function content(shown) {
   const { value, base64, counter, too_large } = shown;
   const type = collectionType(shown);
-  if (type) return h("i", { class: "muted" }, too_large ? `a large ${type}` : `a ${type} of ${count(elementCount(base64), shown.map ? "field" : "member")}`);
+  if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, elementCount(base64)));
   return [textOrBytes(value, base64), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
 }
 
@@ -75,7 +89,7 @@ export function ttlUntil(iso) {
 
 /** Returns a text that changes whenever the values change. A counter's sum and a collection can change under the same dot. */
 export function version(siblings) {
-  return siblings.map(({ dot, counter, map, set, base64 }) => (counter || map || set ? `${dot}=${base64}` : dot)).join(" ");
+  return siblings.map((sibling) => (sibling.counter || collectionType(sibling) ? `${sibling.dot}=${sibling.base64}` : sibling.dot)).join(" ");
 }
 
 /** Returns `shown` with the expiries of `current`: a touch renews a value while the user edits its key. */
@@ -83,12 +97,11 @@ export function withExpiries(shown, current) {
   return shown.map((sibling) => ({ ...sibling, expires_at: (current.find(({ dot }) => dot === sibling.dot) ?? sibling).expires_at }));
 }
 
-/** Warns that a write turns a counter, a hash or a set into a plain value. */
+/** Warns that a write turns a counter or a collection into a plain value. */
 export function kindNotices(siblings, action) {
   const consequences = {
     counter: "counter. Even its sum becomes plain text, and adds are refused",
-    map: "hash. The key becomes a plain value, and hash commands are refused",
-    set: "set. The key becomes a plain value, and set commands are refused",
+    ...Object.fromEntries(Object.values(COLLECTIONS).map(({ flag, name }) => [flag, `${name}. The key becomes a plain value, and ${name} commands are refused`])),
   };
   return Object.entries(consequences).filter(([kind]) => siblings.some((sibling) => sibling[kind]))
     .map(([, consequence]) => h("p", { class: "notice" }, `${action} replaces the ${consequence} until the key is deleted.`));

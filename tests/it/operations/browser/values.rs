@@ -89,6 +89,34 @@ async fn collections_are_paged_and_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
+async fn sorted_sets_and_lists_are_shown_in_order() {
+    let browser = Browser::start().await;
+    let (cluster, ports) = crate::redis::cluster(&[]).await;
+    let mut client = Client::connect(ports[0]);
+    let shown = async |text| browser.until(".elements", text).await.split_whitespace().collect::<String>();
+    browser.open(&cluster.nodes[0], "/#/feed").await;
+    browser.until(".view", "Nothing yet").await;
+    client.call("ZADD board 2.5 <b>ann</b> -inf eve 0 bob; RPUSH jobs a <img> a");
+    browser.until(".entry", "board = a sorted set of 3 members").await;
+    browser.until(".entry", "jobs = a list of 3 elements").await;
+
+    browser.open(&cluster.nodes[0], "/#/keys?key=board").await;
+    assert_eq!(shown("eve").await, "eve-Infinitybob0<b>ann</b>2.5");
+    browser.until(".notice", "Saving replaces the sorted set.").await;
+    client.call("ZINCRBY board 7 bob");
+    assert_eq!(shown("7").await, "eve-Infinity<b>ann</b>2.5bob7");
+    browser.picture("sorted-set").await;
+
+    browser.open(&cluster.nodes[0], "/#/keys?key=jobs").await;
+    assert_eq!(shown("<img>").await, "a<img>a");
+    client.call("RPUSH jobs a last");
+    assert_eq!(shown("last").await, "a<img>aalast");
+    browser.picture("list").await;
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn wrong_clock_is_reported_and_remaining_ttl_stays_right() {
     let browser = Browser::start().await;
     let cluster = Cluster::mesh_with(|id, launch| match id {
