@@ -91,7 +91,6 @@ pub fn start(
     let (ended_sender, ended) = oneshot::channel();
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
-
     let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
     let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()]);
     let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: events.clone() };

@@ -22,9 +22,43 @@ struct StagedKey {
     position: u64,
     siblings: Siblings,
     elements: BTreeMap<Name, (u64, Siblings)>,
-    /// The ends of a list or a score index that were read: the whole range, and a name before which it has no record. So a
-    /// pop does not walk over the staged pops before it, and a push does not read the store.
-    ends: RefCell<Vec<(NameRange, Name)>>,
+    /// One for each end of a list or a score index that was read.
+    windows: RefCell<Vec<EndWindow>>,
+}
+
+/// The records at one end of a list or a score index, stored or staged. With it, a pop does not walk over the staged pops
+/// before it, and few pushes and pops read the store.
+#[derive(Debug)]
+struct EndWindow {
+    /// The whole list or index, from this end.
+    range: NameRange,
+    /// All records up to `through`.
+    records: BTreeMap<Name, Siblings>,
+    through: Name,
+}
+
+impl EndWindow {
+    const MAX_RECORDS: usize = 32;
+    const MAX_BYTES: usize = 64 << 10;
+
+    fn is_overfull(records: &BTreeMap<Name, Siblings>) -> bool {
+        let bytes = || records.values().flat_map(Siblings::iter).map(Sibling::size).sum::<usize>();
+        records.len() > Self::MAX_RECORDS || (records.len() > 1 && bytes() > Self::MAX_BYTES)
+    }
+
+    fn write(&mut self, name: &Name, record: &Siblings) {
+        if record.is_empty() {
+            self.records.remove(name);
+        } else if self.range.contains(name) && !self.range.is_before(&self.through, name) {
+            self.records.insert(name.clone(), record.clone());
+            while Self::is_overfull(&self.records) {
+                let _ = if self.range.is_reverse { self.records.pop_first() } else { self.records.pop_last() };
+                let last =
+                    if self.range.is_reverse { self.records.first_key_value() } else { self.records.last_key_value() };
+                self.through = last.map_or(name, |(last, _)| last).clone();
+            }
+        }
+    }
 }
 
 /// Hashes with bits that clients don't know, so that they can't choose colliding keys.
@@ -50,12 +84,8 @@ impl Overlay {
     pub(super) fn insert(&mut self, position: u64, key: Key, siblings: Siblings, elements: &[(Name, Siblings)]) {
         let staged = self.0.entry(key).or_default();
         (staged.position, staged.siblings) = (position, siblings);
-        for (range, first) in staged.ends.get_mut() {
-            for (name, _) in elements.iter().filter(|(name, record)| !record.is_empty() && range.contains(name)) {
-                if range.is_before(name, first) {
-                    *first = name.clone();
-                }
-            }
+        for window in staged.windows.get_mut() {
+            elements.iter().for_each(|(name, record)| window.write(name, record));
         }
         staged.elements.extend(elements.iter().map(|(name, record)| (name.clone(), (position, record.clone()))));
     }
@@ -137,10 +167,11 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        match self.overlay.0.get(key).and_then(|staged| staged.elements.get(name)) {
-            Some((_, record)) => Ok(record.clone()),
-            None => self.stored.element(key, name),
-        }
+        let known = self.overlay.0.get(key).and_then(|staged| {
+            let in_window = || staged.windows.borrow().iter().find_map(|window| window.records.get(name).cloned());
+            staged.elements.get(name).map(|(_, record)| record.clone()).or_else(in_window)
+        });
+        known.map_or_else(|| self.stored.element(key, name), Ok)
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
@@ -148,22 +179,52 @@ impl KeyStates for StagedRecords<'_> {
         if !range.is_from_an_end() {
             return self.joined(key, staged, range);
         }
-        let known = staged.ends.borrow().iter().find(|(other, _)| other == range).map(|(_, first)| first.clone());
-        let (records, rest) = (*self, known.iter().cloned().fold(range.clone(), NameRange::after));
-        let first = known.map(|name| self.element(key, &name).map(|record| (name, record)));
-        let first = first.filter(|first| !first.as_ref().is_ok_and(|(_, record)| record.is_empty()));
-        let rest = iter::once_with(move || records.joined(key, staged, &rest)).flatten();
-        let mut all = first.into_iter().chain(rest).peekable();
-        if let Some(Ok((first, _))) = all.peek() {
-            let mut ends = staged.ends.borrow_mut();
-            ends.retain(|(other, _)| other != range);
-            ends.push((range.clone(), first.clone()));
-        }
-        Box::new(all)
+        let index = match self.window(key, staged, range) {
+            Ok(Some(index)) => index,
+            nothing => return Box::new(nothing.err().map(Err).into_iter()),
+        };
+        let (records, mut rest) = (*self, range.clone());
+        let near = iter::from_fn(move || {
+            let window = &staged.windows.borrow()[index];
+            let (name, record) = rest.select(&window.records).next()?;
+            rest = rest.clone().after(name.clone());
+            Some(Ok((name.clone(), record.clone())))
+        });
+        let far = iter::once_with(move || {
+            let EndWindow { range, through, .. } = &staged.windows.borrow()[index];
+            records.joined(key, staged, &range.clone().after(through.clone()))
+        });
+        Box::new(near.chain(far.flatten()))
     }
 }
 
 impl<'a> StagedRecords<'a> {
+    /// Returns the index of the range's window, which it fills if that is empty; `None` if the range has no record.
+    fn window(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> Result<Option<usize>, Unreadable> {
+        let mut windows = staged.windows.borrow_mut();
+        let index = windows.iter().position(|window| window.range == *range);
+        if index.is_some_and(|index| !windows[index].records.is_empty()) {
+            return Ok(index);
+        }
+        let rest = index.map(|index| windows[index].through.clone()).into_iter().fold(range.clone(), NameRange::after);
+        let (mut records, mut through, mut bytes) = (BTreeMap::new(), None, 0);
+        for record in self.joined(key, staged, &rest).take(EndWindow::MAX_RECORDS) {
+            let (name, record) = record?;
+            bytes += record.iter().map(Sibling::size).sum::<usize>();
+            records.insert(through.insert(name).clone(), record);
+            if bytes > EndWindow::MAX_BYTES {
+                break;
+            }
+        }
+        let Some(through) = through else { return Ok(None) };
+        let window = EndWindow { range: range.clone(), records, through };
+        match index {
+            Some(index) => windows[index] = window,
+            None => windows.push(window),
+        }
+        Ok(index.or(Some(windows.len() - 1)))
+    }
+
     fn joined(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> ElementRecords<'a> {
         let stored = self.stored.elements(key, range);
         let staged = range.select(&staged.elements).map(|(name, (_, record))| (name.clone(), record.clone()));

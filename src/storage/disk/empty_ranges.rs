@@ -14,7 +14,7 @@ const MIN_SCAN: Duration = Duration::from_micros(100);
 /// When there are more ranges, the half that was recorded earliest is dropped.
 const MAX_RANGES: usize = 1_024;
 
-/// A listing records ranges only before so many of its first keys. In a long one, other pauses would pass for ranges.
+/// A listing records ranges only before so many of its first keys, which spares a long one the readings of the clock.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
@@ -74,6 +74,10 @@ impl RangeState {
         if let Some((before, other)) = self.ranges.range::<[u8], _>(up_to(&start)).next_back()
             && other.end >= start
         {
+            // With a later position, older snapshots could not use it.
+            if other.end >= end {
+                return;
+            }
             start.clone_from(before);
         }
         while let Some(neighbour) = self.ranges.range::<Vec<u8>, _>(&start..=&end).next().map(|(key, _)| key.clone())
@@ -195,25 +199,31 @@ impl<R, I> Listing<R, I> {
         Self { ranges, read, is_reverse, position, part: None, rest: keys, recording }
     }
 
-    /// Notes the next key, or the end of the listing. `is_wide` tells whether the range before it is worth recording.
-    fn found(&mut self, key: Option<&[u8]>, is_wide: bool) {
-        let Some(Recording { id, ahead, found, .. }) = &mut self.recording else { return };
-        if is_wide {
-            let mut crossed = ahead.clone();
-            match key {
-                Some(key) if self.is_reverse => crossed.start = successor(key),
-                Some(key) => crossed.end = key.to_vec(),
-                None => {}
-            }
-            let mut state = self.ranges.lock();
-            match state.listings.get(id).and_then(|listing| listing.written.clone()) {
-                None => state.record(crossed, self.position),
-                Some(written) => {
-                    state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position);
-                    state.record(written.end.max(crossed.start)..crossed.end, self.position);
-                }
+    /// Returns the keys between the last one that was found and the next, or the end of the listing.
+    fn crossed(&self, next: Option<&[u8]>) -> Option<Keys> {
+        let Range { start, end } = self.recording.as_ref()?.ahead.clone();
+        let crossed = match next {
+            Some(key) if self.is_reverse => successor(key)..end,
+            Some(key) => start..key.to_vec(),
+            None => start..end,
+        };
+        (!crossed.is_empty()).then_some(crossed)
+    }
+
+    fn record(&self, crossed: Keys) {
+        let mut state = self.ranges.lock();
+        match self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone()) {
+            None => state.record(crossed, self.position),
+            Some(written) => {
+                state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position);
+                state.record(written.end.max(crossed.start)..crossed.end, self.position);
             }
         }
+    }
+
+    /// Notes the next key, or the end of the listing.
+    fn found(&mut self, key: Option<&[u8]>) {
+        let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
         *found += 1;
         match key.filter(|_| *found < RECORDING_KEYS) {
             Some(key) if self.is_reverse => key.clone_into(&mut ahead.end),
@@ -241,7 +251,8 @@ where
     type Item = I::Item;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (deadline, mut has_skipped) = (self.recording.as_ref().map(|it| Instant::now() + it.min_scan), false);
+        let timer = self.recording.as_ref().map(|recording| (Instant::now(), recording.min_scan));
+        let mut has_skipped = false;
         let next = loop {
             let next = self.part.as_mut().and_then(Iterator::next);
             if next.is_some() || self.rest.is_empty() {
@@ -251,13 +262,22 @@ where
             has_skipped |= skipped;
             self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
         };
-        // A range that was skipped grows with each key that is deleted beside it.
-        let is_wide = has_skipped || deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        match &next {
-            Some(Ok((key, _))) => self.found(Some(key.as_ref()), is_wide),
-            None => self.found(None, is_wide),
-            Some(Err(_)) => self.stop_recording(),
+        let (Some((began, min_scan)), Ok(found)) = (timer, next.as_ref().map(Result::as_ref).transpose()) else {
+            self.stop_recording();
+            return next;
+        };
+        let key = found.map(|(key, _)| key.as_ref());
+        if let Some(crossed) = (has_skipped || began.elapsed() >= min_scan).then(|| self.crossed(key)).flatten() {
+            // A range that was skipped grows with each key that is deleted beside it. Another must be slow twice, because the
+            // thread may have waited for a processor or for the disk.
+            let again = Instant::now();
+            if has_skipped
+                || ((self.read)(&*crossed.start..&*crossed.end).next().is_none() && again.elapsed() >= min_scan)
+            {
+                self.record(crossed);
+            }
         }
+        self.found(key);
         next
     }
 }

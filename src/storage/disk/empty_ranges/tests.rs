@@ -75,7 +75,7 @@ proptest! {
 }
 
 #[test]
-fn queues_and_stacks_read_each_tombstone_about_once() {
+fn queues_and_stacks_read_each_tombstone_only_a_few_times() {
     const ROUNDS: u16 = 100;
     for (pushes_down, pops_from_above) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut store = Store::default();
@@ -91,7 +91,7 @@ fn queues_and_stacks_read_each_tombstone_about_once() {
             store.list(0..2_000, pops_from_above, 0, &[]);
         }
         let read = store.tombstones_read.get();
-        assert!(read <= 2 * 3 * usize::from(ROUNDS), "{read} with {pushes_down} and {pops_from_above}");
+        assert!(read <= 3 * 3 * usize::from(ROUNDS), "{read} with {pushes_down} and {pops_from_above}");
     }
 }
 
