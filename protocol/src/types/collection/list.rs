@@ -96,13 +96,15 @@ impl Keyspace<'_> {
     fn step_beyond(&self, outermost: Option<Step>, end: End) -> Step {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let new = |tick| Step::new(tick, self.op_id);
-        match (outermost, end) {
-            (None, End::First) => new(MIDDLE - elapsed),
-            (None, End::Last) => new(MIDDLE + elapsed),
+        let present = if end == End::First { MIDDLE - elapsed } else { MIDDLE + elapsed };
+        // A step before the present may be one of this op, too: from an insert, or from a push at the other end.
+        let is_reached = |step: &Step| if end == End::First { step.tick <= present } else { step.tick >= present };
+        match (outermost.filter(is_reached), end) {
+            (None, _) => new(present),
             (Some(own), End::First) if own.op_id == self.op_id => Step { index: own.index.saturating_sub(1), ..own },
             (Some(own), End::Last) if own.op_id == self.op_id => Step { index: own.index.saturating_add(1), ..own },
-            (Some(other), End::First) => new(other.tick.saturating_sub(1).min(MIDDLE - elapsed)),
-            (Some(other), End::Last) => new(other.tick.saturating_add(1).max(MIDDLE + elapsed)),
+            (Some(other), End::First) => new(other.tick.saturating_sub(1)),
+            (Some(other), End::Last) => new(other.tick.saturating_add(1)),
         }
     }
 
