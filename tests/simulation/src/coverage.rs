@@ -174,6 +174,18 @@ pub const TYPES: &[&str] = &[
     "staged ops lost",
     "volume replaced",
     "wall clock set",
+    "commit with later ops staged",
+    // Sorted sets and lists.
+    "score with parts of several origins",
+    "score with a reset",
+    "member indexed for several lives",
+    "sorted set beside a clearing",
+    "long names with equal scores",
+    "ops replayed over a score index",
+    "position of several steps",
+    "concurrent pushes",
+    "pop after a staged pop",
+    "double pop",
 ];
 
 /// How often each situation occurred.

@@ -6,7 +6,7 @@
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
-//! - [`data_types`]: a second, smaller simulation for counters, hashes and sets, with its own schedules.
+//! - [`data_types`]: a second, smaller simulation for counters and collections, with its own schedules.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!

@@ -16,7 +16,7 @@ struct Arguments {
     /// Play schedules with bytes, expiries and counters, wrong clocks and long stretches of time.
     #[arg(long, global = true)]
     extended: bool,
-    /// Play short schedules with counters, hashes and sets, and judge what each node shows.
+    /// Play short schedules with counters and collections, and judge what each node shows.
     #[arg(long, global = true, conflicts_with = "extended")]
     types: bool,
     /// Play extended schedules whose clients also publish messages.

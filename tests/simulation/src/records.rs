@@ -32,11 +32,13 @@ impl RecordStore {
         self.keys.iter()
     }
 
-    /// Returns all records after an address, in order.
+    /// Returns all records after an address, in order. The score index is local, so it is not among them.
     pub fn after(&self, after: Option<&Address>) -> Vec<(Address, Siblings)> {
         let keys = self.keys.iter().map(|(key, siblings)| (key.clone().into(), siblings.clone()));
         let elements = self.elements.iter().flat_map(|(key, elements)| {
-            elements.iter().map(|(name, it)| (Address { key: key.clone(), element: Some(name.clone()) }, it.clone()))
+            NameRange::all()
+                .select(elements)
+                .map(|(name, it)| (Address { key: key.clone(), element: Some(name.clone()) }, it.clone()))
         });
         let mut all: Vec<_> = keys.chain(elements).filter(|(address, _)| Some(address) > after).collect();
         all.sort_by(|(one, _), (other, _)| one.cmp(other));

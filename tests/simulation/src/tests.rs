@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::data_types::scenario::{Forms, generate_with};
+use crate::data_types::scenario::{Forms, Types, generate_with};
 use crate::schedule::{generate, generate_extended};
 use crate::shrink::shrink;
 use crate::{Suite, data_types, world};
@@ -66,7 +66,7 @@ fn trace_of_data_types_is_deterministic_per_seed() {
     }
 }
 
-/// Seeds that refuted a rule of the data types:
+/// Seeds that refuted a rule of the data types, in schedules without sorted sets and lists:
 /// - 555: an end that a plain number had passed hid a later increment of it.
 /// - 986: a touch moved the beginning of a plain number past the end of a concurrent counter.
 /// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or a removal changed it.
@@ -83,14 +83,16 @@ fn seeds_of_data_types_that_failed_once_pass() {
         555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013, 189_039, 300_502,
         470_850,
     ] {
-        assert_eq!(Suite::Types.play(seed, None, false).1.violations, [], "seed {seed}");
+        let scenario = generate_with(seed, Forms::of(seed), Types::Unordered);
+        assert_eq!(data_types::play(&scenario, false).1.violations, [], "seed {seed}");
     }
 }
 
 /// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
 #[test]
 fn oracle_finds_the_faults_of_the_old_forms() {
-    let violations = |seed| data_types::play(&generate_with(seed, Forms::OldInSecret), false).1.violations;
+    let violations =
+        |seed| data_types::play(&generate_with(seed, Forms::OldInSecret, Types::Unordered), false).1.violations;
     let broken: BTreeSet<_> = (0..1_000).flat_map(violations).map(|violation| violation.property).collect();
     for property in ["removed-stays-away", "nothing-lost", "one-end", "time-alone"] {
         assert!(broken.contains(property), "'{property}' is not among {broken:?}");

@@ -13,6 +13,7 @@ use causeway_protocol::replica::{
 };
 use causeway_protocol::types::{
     Address, Change, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable,
+    score_index_changes,
 };
 
 use crate::Micros;
@@ -286,11 +287,15 @@ impl StateBuilder {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {
                 let mut siblings = self.records.siblings(&entry.key).expect("nothing damages simulated records");
-                let mut elements: Vec<_> =
+                let before: Vec<_> =
                     entry.elements.iter().flat_map(|element| self.records.element(&entry.key, &element.name)).collect();
+                let mut elements = before.clone();
                 self.incoming.apply(position, &op, entry, &mut siblings, &mut elements);
                 self.records.put(&entry.key, None, &siblings);
-                for (element, record) in entry.elements.iter().zip(&elements) {
+                for (element, (before, record)) in entry.elements.iter().zip(before.iter().zip(&elements)) {
+                    for (indexed, record) in score_index_changes(&element.name, before, record) {
+                        self.records.put(&entry.key, Some(&indexed), &record);
+                    }
                     self.records.put(&entry.key, Some(&element.name), record);
                 }
             }

@@ -2,7 +2,7 @@
 //! removal of expired values, a large removal or a partition of a week has a part in the result.
 
 use super::event::{KEY, KeyEvent, SLOTS, mask, slots_of};
-use super::reading::{Millis, ValueKind};
+use super::reading::{KINDS, Millis, ValueKind};
 use super::request::OpMask;
 
 pub(super) struct FactBounds<'a> {
@@ -15,7 +15,7 @@ pub(super) struct FactBounds<'a> {
     pub(super) may_end: OpMask,
     pub(super) kept_ends: OpMask,
     /// For each type, the events that may belong to a life that was over when another one began.
-    threatened: [OpMask; 4],
+    threatened: [OpMask; KINDS],
     /// Whether a removal that is larger than one op may hide elements that it had not seen. They may return at its end.
     pub(super) has_unseen_cleared: bool,
 }
@@ -25,7 +25,7 @@ impl<'a> FactBounds<'a> {
         let events: Vec<_> = all.iter().filter(|event| event.is_in(held)).collect();
         let (may, kept) = ([0; SLOTS], [0; SLOTS]);
         let mut bounds =
-            Self { events, may, kept, may_end: 0, kept_ends: 0, threatened: [0; 4], has_unseen_cleared: false };
+            Self { events, may, kept, may_end: 0, kept_ends: 0, threatened: [0; KINDS], has_unseen_cleared: false };
         bounds.apply_removals();
         bounds.apply_clearings();
         bounds.threatened = ValueKind::ALL.map(|kind| bounds.find_threatened(kind));

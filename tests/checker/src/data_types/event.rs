@@ -1,22 +1,24 @@
 //! Events: what each op means for one key, given what its node had seen and showed.
 //!
-//! A *slot* is a place for a value: the key itself, a field, or a member. An op leaves at most one *fact* in a slot: a
+//! A *slot* is a place for a value: the key itself, or an element. An op leaves at most one *fact* in a slot: a
 //! written value, an increment, or both.
 
 use std::ops::Range;
 
-use super::reading::{Millis, NAMES, Scalar, ValueKind};
+use super::reading::{KINDS, LIST_NAMES, Millis, NAMES, Scalar, ValueKind};
 use super::request::{OpIdentity, OpMask};
 use crate::history::Dot;
 
 pub(super) const KEY: usize = 0;
-pub(super) const SLOTS: usize = 1 + 2 * NAMES;
+pub(super) const SLOTS: usize = 1 + 3 * NAMES + LIST_NAMES;
 
 pub(super) fn slots_of(kind: ValueKind) -> Range<usize> {
     match kind {
         ValueKind::Text | ValueKind::Number => KEY..1,
         ValueKind::Hash => 1..1 + NAMES,
-        ValueKind::Set => 1 + NAMES..SLOTS,
+        ValueKind::Set => 1 + NAMES..1 + 2 * NAMES,
+        ValueKind::SortedSet => 1 + 2 * NAMES..1 + 3 * NAMES,
+        ValueKind::List => 1 + 3 * NAMES..SLOTS,
     }
 }
 
@@ -72,7 +74,7 @@ pub(super) struct KeyEvent {
     pub(super) past: OpMask,
     pub(super) intent: Intent,
     /// The types of the values that it wrote or renewed, and their end after it.
-    pub(super) kinds: [bool; 4],
+    pub(super) kinds: [bool; KINDS],
     pub(super) end: Millis,
     pub(super) times: EventTimes,
     pub(super) reach: Consequences,

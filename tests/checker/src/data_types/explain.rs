@@ -5,7 +5,7 @@
 
 use super::bounds::FactBounds;
 use super::event::{KEY, KeyEvent, SLOTS, mask, slots_of};
-use super::reading::{Datum, PortReadings, Scalar, ValueKind, ValueReading};
+use super::reading::{Datum, KINDS, PortReadings, Scalar, ValueKind, ValueReading, value_of};
 use super::request::OpMask;
 use crate::history::Dot;
 
@@ -50,7 +50,7 @@ impl<'a> FactBounds<'a> {
         } else if let Some(lost) = ValueKind::ALL.into_iter().find(|kind| self.required(*kind) != 0) {
             return Err(("nothing-lost", format!("Redis shows nothing, but a {lost:?} was not removed")));
         }
-        let mut listed = [0; 4];
+        let mut listed = [0; KINDS];
         for reading in &readings.http {
             let facts = self.explain(reading, ClientPort::Http)?;
             listed[reading.datum.kind() as usize] |= facts.iter().fold(0, |all, facts| all | facts);
@@ -82,6 +82,13 @@ impl<'a> FactBounds<'a> {
             .fold(event.age(), Ord::min)
     }
 
+    /// Returns the events that can make a value new. A renewal with a slow clock does not make a value older.
+    fn standing(&self) -> OpMask {
+        let standing = self.may.iter().fold(self.may_end, |all, facts| all | facts);
+        let renewals = self.among(standing).filter(|it| it.is_renewal() && !it.intent.writes_value);
+        renewals.fold(standing, |all, renewal| all | renewal.reach.takes_ends)
+    }
+
     fn is_listed(&self, write: &KeyEvent, readings: &PortReadings) -> bool {
         readings.http.iter().any(|reading| write.intent.writes[KEY].map(Datum::Plain) == Some(reading.datum))
     }
@@ -110,15 +117,15 @@ impl<'a> FactBounds<'a> {
             must: self.kept[slot] & !self.threatened(if slot == KEY { ValueKind::Number } else { kind }),
         };
         let mut facts = [0; SLOTS];
-        let standing = self.may.iter().fold(self.may_end, |all, facts| all | facts);
-        let mut age = self.among(standing).filter(|it| self.can_end(it, kind)).map(KeyEvent::age).max();
+        let mut age = self.among(self.standing()).filter(|it| self.can_end(it, kind)).map(KeyEvent::age).max();
         match reading.datum {
-            Datum::Collection { len, elements, .. } => {
-                if len == 0 || len != elements.iter().flatten().count() {
+            Datum::Collection { len, .. } | Datum::List { len, .. } => {
+                let elements = reading.datum.elements();
+                if len == 0 || len != elements.len() {
                     return Err(("length", format!("{protocol:?} shows {reading:?}")));
                 }
-                for (slot, element) in slots_of(kind).zip(elements) {
-                    facts[slot] = self.explain_element(bounds_of(slot), element, protocol)?;
+                for (name, slot) in slots_of(kind).enumerate() {
+                    facts[slot] = self.explain_element(bounds_of(slot), name, value_of(&elements, name), protocol)?;
                 }
                 self.check_shared_end(reading, facts.iter().fold(0, |all, facts| all | facts), protocol)?;
             }
@@ -145,10 +152,10 @@ impl<'a> FactBounds<'a> {
     fn explain_element(
         &self,
         bounds: SlotBounds,
+        name: usize,
         shown: Option<Scalar>,
         protocol: ClientPort,
     ) -> Result<OpMask, Breach> {
-        let name = (bounds.slot - 1) % super::reading::NAMES;
         let Some(scalar) = shown else {
             let Some(lost) = self.among(bounds.must).next() else { return Ok(0) };
             return Err(("nothing-lost", format!("{protocol:?} lacks element {name} of op {}", lost.op.number)));
@@ -166,7 +173,7 @@ impl<'a> FactBounds<'a> {
         let scalar = match reading.datum {
             Datum::Plain(scalar) => scalar,
             Datum::Counter(sum) => Scalar::Number(sum),
-            Datum::Collection { .. } => unreachable!("collections have elements"),
+            Datum::Collection { .. } | Datum::List { .. } => unreachable!("collections have elements"),
         };
         // Lives matter only to a number that is counted.
         let unexpired = bounds.may;

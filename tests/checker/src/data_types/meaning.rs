@@ -3,7 +3,7 @@
 use super::bounds::FactBounds;
 use super::event::{Consequences, EventTimes, Intent, KEY, KeyEvent, SLOTS, mask, slots_of};
 use super::explain::{ClientPort, Explanation};
-use super::reading::{FOREVER, Millis, PortReadings, Scalar, ValueKind, ValueReading};
+use super::reading::{FOREVER, KINDS, Millis, PortReadings, Scalar, ValueKind, ValueReading};
 use super::request::{Execution, KeyRequest, OpIdentity, OpMask};
 
 /// For this long, nodes remember which increments a reset had seen.
@@ -46,7 +46,7 @@ impl Interpreter<'_> {
         }
     }
 
-    fn times(&self, intent: &Intent, kinds: [bool; 4]) -> EventTimes {
+    fn times(&self, intent: &Intent, kinds: [bool; KINDS]) -> EventTimes {
         let now = self.execution.now;
         // A plain number has no room for its cluster time, so its writer's wall clock may count.
         let is_plain_number = matches!(intent.writes[KEY], Some(Scalar::Number(_)));
@@ -99,7 +99,7 @@ impl Interpreter<'_> {
 
     /// Any other request continues the values that its node showed. It may remove hidden facts, and a write removes the
     /// values that lose.
-    fn change(&self, intent: &Intent, kinds: [bool; 4]) -> Consequences {
+    fn change(&self, intent: &Intent, kinds: [bool; KINDS]) -> Consequences {
         let Execution { request, past, is_large, .. } = self.execution;
         let shown = self.explanation(self.shown.redis, &self.shown.http);
         let listed = if intent.sets_end && !intent.writes_value { self.explanation(None, self.listed) } else { shown };

@@ -1,4 +1,4 @@
-//! Judges what nodes *show* of strings, counters, hashes and sets, by the five rules of the data types:
+//! Judges what nodes *show* of strings, counters and collections, by the five rules of the data types:
 //!
 //! 1. A removal takes what its node had seen: all of that, and nothing else.
 //! 2. Of concurrent values the newest is shown, and every increment counts on top of it.
@@ -27,12 +27,19 @@
 //! | `invisible-removal` | The removal of expired values changes nothing that clients see, and keeps a grace period. |
 //! | `removal-waits-for-all` | For a day, only a node that has all ops from before a collection's end removes it. |
 //! | `same-ops-same-values` | Nodes with the same ops of a key show the same. |
+//! | `one-order` | The elements of a list have one order, on all nodes and at all times. |
+//! | `pushes-by-time` | Of two pushes at one side, the later lies further out, unless a wrong clock had a part in the earlier. |
+//! | `pushes-together` | No other push lies between those that one op made at one side. |
+//! | `double-pops` | A node counts the elements that it and a peer have popped, and only if both have popped from the key. |
 
 mod bounds;
 mod ends;
 mod event;
 mod explain;
+mod list_order;
 mod meaning;
+mod ordered;
+mod pops;
 mod reading;
 mod redis;
 mod request;
@@ -43,10 +50,15 @@ use std::fmt::Debug;
 use bounds::FactBounds;
 use event::{Intent, KEY, KeyEvent, mask};
 use explain::Breach;
+use list_order::{ListOrder, Placement};
 use meaning::Interpreter;
-pub use reading::{Datum, FOREVER, Millis, NAMES, PortReadings, Scalar, ValueKind, ValueReading};
+pub use pops::OpArrival;
+use pops::RequestPops;
+pub use reading::{
+    Datum, FOREVER, LIST_NAMES, Millis, NAMES, NamedValue, PortReadings, Scalar, ValueKind, ValueReading,
+};
 use redis::RedisKey;
-pub use request::{Execution, KeyRequest, OpIdentity, OpMask, RedisCommand, RedisReply};
+pub use request::{Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, Ranks, RedisCommand, RedisReply, Side};
 
 use crate::Violation;
 
@@ -62,16 +74,22 @@ pub struct KeyOracle {
     events: Vec<KeyEvent>,
     /// For each set of events that a node had, what it showed before any end.
     observed: BTreeMap<OpMask, PortReadings>,
+    list: ListOrder,
+    /// The pops of each op that has any, by its number.
+    pops: BTreeMap<usize, RequestPops>,
     /// How many states were judged by all five rules, and how many only by those that hold for release 0.2.0.
     pub exact_states: u64,
     pub inexact_states: u64,
 }
 
 /// The meaning of a request, the values that it worked on, and the values that it leaves of them.
+#[derive(Default)]
 struct Expectation {
     intent: Intent,
     shown: PortReadings,
     written: PortReadings,
+    placements: Vec<Placement>,
+    pops: RequestPops,
 }
 
 impl KeyOracle {
@@ -95,13 +113,13 @@ impl KeyOracle {
         let bounds = FactBounds::new(&self.events, *past);
         let is_exact = !bounds.is_inexact();
         let earlier = self.observed.get(&(past & mask(self.events.iter()))).cloned().unwrap_or_default();
-        let Expectation { intent, shown, written } = match request {
+        let Expectation { intent, shown, written, placements, pops } = match request {
             KeyRequest::Removal => {
                 if is_exact && !bounds.has_unseen_cleared {
                     self.check_removal(execution, &earlier, read, durable).map_err(violation)?;
                 }
                 let shown = PortReadings { redis: before.redis, ..earlier.at(now - MINUTE) };
-                Expectation { intent: Intent::default(), shown, written: PortReadings::default() }
+                Expectation { shown, ..Expectation::default() }
             }
             _ => {
                 let is_exact = is_exact && !may_join_lives(execution, &bounds);
@@ -111,6 +129,8 @@ impl KeyOracle {
         let Some(op) = *op else { return Ok(()) };
         let event =
             Interpreter { execution, op, past: &bounds, shown: &shown, listed: &before.http }.event(intent, &written);
+        placements.iter().try_for_each(|placement| self.list.place(placement, &event)).map_err(violation)?;
+        self.pops.extend((pops.count > 0).then_some((op.number, pops)));
         self.events.push(event);
         self.observe(past | 1 << op.number, read)
     }
@@ -120,6 +140,9 @@ impl KeyOracle {
         let readings = read(0);
         if let Some(first) = self.observed.get(&held) {
             return compare("same-ops-same-values", &readings, first);
+        }
+        for list in readings.iter().filter(|reading| reading.datum.kind() == ValueKind::List) {
+            self.list.judge(&list.datum.elements())?;
         }
         let bounds = FactBounds::new(&self.events, held);
         if bounds.is_inexact() {
@@ -220,7 +243,7 @@ fn expect(
     if is_exact && !has_context {
         compare("own-writes", &after.http, &written)?;
     }
-    Ok(Expectation { intent, shown: on_http(before.http.clone()), written: on_http(written) })
+    Ok(Expectation { intent, shown: on_http(before.http.clone()), written: on_http(written), ..Expectation::default() })
 }
 
 fn expect_redis(
@@ -232,7 +255,7 @@ fn expect_redis(
 ) -> Result<Expectation, Breach> {
     let mut key = RedisKey::new(before.redis, execution.now);
     for (command, reply) in commands {
-        compare("redis-replies", &(command, *reply), &(command, key.execute(*command)))?;
+        compare("redis-replies", &(command, reply), &(command, &key.execute(*command)))?;
     }
     if is_exact {
         compare("own-writes", &after.redis, &key.value)?;
@@ -254,7 +277,8 @@ fn expect_redis(
         key.intent = Intent::of_write(sum, key.intent.sets_end);
     }
     let on_redis = |redis| PortReadings { redis, http: Vec::new() };
-    Ok(Expectation { intent: key.intent, shown: on_redis(before.redis), written: on_redis(key.value) })
+    let RedisKey { value, intent, placements, pops, .. } = key;
+    Ok(Expectation { intent, shown: on_redis(before.redis), written: on_redis(value), placements, pops })
 }
 
 fn compare<T: PartialEq + Debug>(property: &'static str, found: &T, expected: &T) -> Result<(), Breach> {

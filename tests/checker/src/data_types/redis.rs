@@ -1,20 +1,22 @@
 //! One key of a single Redis server. It gives the replies, and notes what the commands mean for other nodes.
 
-use super::event::{Intent, KEY, element_slot};
-use super::reading::{Datum, FOREVER, Millis, NAMES, Scalar, ValueKind, ValueReading};
+use super::event::{Intent, KEY, element_slot, slots_of};
+use super::list_order::Placement;
+use super::pops::RequestPops;
+use super::reading::{Datum, FOREVER, Millis, NamedValue, Scalar, ValueKind, ValueReading, value_of};
 use super::request::{RedisCommand, RedisReply};
-
-type Elements = [Option<Scalar>; NAMES];
 
 pub(super) struct RedisKey {
     pub(super) value: Option<ValueReading>,
     pub(super) intent: Intent,
+    pub(super) placements: Vec<Placement>,
+    pub(super) pops: RequestPops,
     now: Millis,
 }
 
 impl RedisKey {
     pub(super) fn new(value: Option<ValueReading>, now: Millis) -> Self {
-        Self { value, intent: Intent::default(), now }
+        Self { value, intent: Intent::default(), placements: Vec::new(), pops: RequestPops::default(), now }
     }
 
     pub(super) fn execute(&mut self, command: RedisCommand) -> RedisReply {
@@ -29,6 +31,7 @@ impl RedisKey {
                 let end = ttl.map_or(self.end(), |ttl| self.now.saturating_add(ttl));
                 self.intent = Intent::of_write(value, ttl.map_or(self.intent.sets_end, |ttl| ttl != FOREVER));
                 self.value = Some(ValueReading { datum: Datum::Plain(value), end });
+                self.pops.lasting.clear();
                 RedisReply::Flag(true)
             }
             RedisCommand::IncrBy(amount) => {
@@ -40,24 +43,22 @@ impl RedisKey {
             RedisCommand::GetDel => RedisReply::Value(self.string()?.inspect(|_| self.delete())),
             RedisCommand::Del => {
                 self.delete();
+                self.pops.lasting.clear();
                 RedisReply::Flag(exists)
             }
             RedisCommand::Expire(ttl) => RedisReply::Flag(self.renew(self.now + ttl)),
             RedisCommand::Persist => RedisReply::Flag(self.end() != FOREVER && self.renew(FOREVER)),
-            RedisCommand::Put(kind, name, value) => {
-                let is_new = self.replace(kind, name, Some(value))?.is_none();
-                self.intent.overwrite(element_slot(kind, name), Some(value));
-                RedisReply::Flag(is_new)
-            }
+            RedisCommand::Put(kind, name, value) => RedisReply::Flag(self.put(kind, name, value)?),
             RedisCommand::Remove(kind, name) => RedisReply::Flag(self.remove(kind, name)?),
-            RedisCommand::HIncrBy(name, amount) => {
-                let sum = added(self.elements(ValueKind::Hash)?[name], amount)?;
-                self.replace(ValueKind::Hash, name, Some(sum))?;
-                self.intent.add(element_slot(ValueKind::Hash, name), amount);
+            RedisCommand::Raise(kind, name, amount) => {
+                let sum = added(value_of(&self.elements(kind)?, name), amount)?;
+                self.replace(kind, name, sum)?;
+                self.intent.add(element_slot(kind, name), amount);
                 RedisReply::Value(Some(sum))
             }
-            RedisCommand::Get(kind, name) => RedisReply::Value(self.elements(kind)?[name]),
+            RedisCommand::Get(kind, name) => RedisReply::Value(value_of(&self.elements(kind)?, name)),
             RedisCommand::Read => RedisReply::Whole(self.value),
+            RedisCommand::Ordered(kind, command) => self.execute_ordered(kind, command)?,
         })
     }
 
@@ -73,10 +74,10 @@ impl RedisKey {
         }
     }
 
-    fn elements(&self, wanted: ValueKind) -> Result<Elements, RedisReply> {
+    pub(super) fn elements(&self, wanted: ValueKind) -> Result<Vec<NamedValue>, RedisReply> {
         match self.value.map(|value| value.datum) {
-            None => Ok([None; NAMES]),
-            Some(Datum::Collection { kind, elements, .. }) if kind == wanted => Ok(elements),
+            None => Ok(Vec::new()),
+            Some(datum) if datum.kind() == wanted => Ok(datum.elements()),
             Some(_) => Err(RedisReply::WrongType),
         }
     }
@@ -87,6 +88,7 @@ impl RedisKey {
             self.delete();
         }
         self.intent.writes_value = true;
+        self.pops.lasting.retain(|slot| slots_of(datum.kind()).contains(slot));
         self.value = Some(ValueReading { datum, end: self.end() });
     }
 
@@ -100,23 +102,39 @@ impl RedisKey {
         true
     }
 
-    /// Returns the element's previous value.
-    fn replace(&mut self, kind: ValueKind, name: usize, value: Option<Scalar>) -> Result<Option<Scalar>, RedisReply> {
-        let mut elements = self.elements(kind)?;
-        let old = std::mem::replace(&mut elements[name], value);
-        self.write(Datum::Collection { kind, len: elements.iter().flatten().count(), elements });
-        Ok(old)
+    pub(super) fn store(&mut self, kind: ValueKind, elements: &[NamedValue]) {
+        self.write(Datum::collection(kind, elements.len(), elements));
     }
 
-    fn remove(&mut self, kind: ValueKind, name: usize) -> Result<bool, RedisReply> {
-        let elements = self.elements(kind)?;
-        if elements[name].is_none() {
+    /// Returns whether the element is new.
+    pub(super) fn put(&mut self, kind: ValueKind, name: usize, value: Scalar) -> Result<bool, RedisReply> {
+        let is_new = self.replace(kind, name, value)?;
+        self.intent.overwrite(element_slot(kind, name), Some(value));
+        Ok(is_new)
+    }
+
+    fn replace(&mut self, kind: ValueKind, name: usize, value: Scalar) -> Result<bool, RedisReply> {
+        let mut elements = self.elements(kind)?;
+        let rank = elements.iter().position(|(other, _)| *other == name);
+        match rank {
+            Some(rank) => elements[rank].1 = value,
+            None => elements.push((name, value)),
+        }
+        self.store(kind, &elements);
+        self.pops.lasting.retain(|slot| *slot != element_slot(kind, name));
+        Ok(rank.is_none())
+    }
+
+    pub(super) fn remove(&mut self, kind: ValueKind, name: usize) -> Result<bool, RedisReply> {
+        let mut elements = self.elements(kind)?;
+        if value_of(&elements, name).is_none() {
             return Ok(false);
         }
-        if elements.iter().flatten().count() == 1 {
+        elements.retain(|(other, _)| *other != name);
+        if elements.is_empty() {
             self.delete();
         } else {
-            self.replace(kind, name, None)?;
+            self.store(kind, &elements);
             self.intent.overwrite(element_slot(kind, name), None);
         }
         Ok(true)

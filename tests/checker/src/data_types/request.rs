@@ -1,6 +1,8 @@
 //! What a node was asked to do with one key, and what it answered.
 
-use super::reading::{Millis, Scalar, ValueKind, ValueReading};
+use std::ops::{Bound, Range};
+
+use super::reading::{Millis, NamedValue, Scalar, ValueKind, ValueReading};
 use crate::history::Dot;
 
 /// A set of ops, with one bit for each. Ops are numbered in the order in which nodes accepted them.
@@ -20,22 +22,71 @@ pub enum RedisCommand {
     Del,
     Expire(Millis),
     Persist,
-    /// `HSET` or `SADD`.
+    /// `HSET`, `SADD` or `ZADD`.
     Put(ValueKind, usize, Scalar),
-    /// `HDEL` or `SREM`.
+    /// `HDEL`, `SREM` or `ZREM`.
     Remove(ValueKind, usize),
-    HIncrBy(usize, i64),
-    /// `HGET` or `SISMEMBER`.
+    /// `HINCRBY` or `ZINCRBY`.
+    Raise(ValueKind, usize, i64),
+    /// `HGET`, `SISMEMBER` or `ZSCORE`.
     Get(ValueKind, usize),
-    /// `GET`, `HGETALL` with `HLEN`, or `SMEMBERS` with `SCARD`; and `PEXPIRETIME`.
+    /// `GET`, or all elements and their number; and `PEXPIRETIME`.
     Read,
+    Ordered(ValueKind, OrderedCommand),
+}
+
+/// A command that depends on the order of a list or a sorted set. A rank counts modulo the length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderedCommand {
+    /// `LPUSH` or `RPUSH` of a new name.
+    Push(Side, usize),
+    /// `LINSERT` of a new name.
+    Insert { rank: usize, side: Side, name: usize },
+    /// `LSET`. The element keeps its name.
+    Replace(usize, Scalar),
+    /// `LPOP`, `RPOP`, `ZPOPMIN` or `ZPOPMAX`.
+    Pop(Side),
+    /// `LREM`, `LTRIM` or `ZREMRANGEBYRANK`.
+    Trim(Ranks),
+    /// `LRANGE` or `ZRANGE`.
+    Range(Ranks),
+    /// `ZRANK` of a name.
+    Rank(usize),
+    /// `ZRANGE … BYSCORE`, read from one side.
+    Scores(Bound<i64>, Bound<i64>, Side),
+    /// `ZRANGE … BYLEX`, read from one side.
+    Names(Bound<usize>, Bound<usize>, Side),
+}
+
+/// An end of a list or a sorted set. In this crate, *end* means expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    First,
+    Last,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ranks {
+    pub first: usize,
+    pub count: usize,
+}
+
+impl Ranks {
+    /// Returns the ranks in a collection of this length.
+    pub fn within(self, len: usize) -> Range<usize> {
+        let first = self.first % len.max(1);
+        first..len.min(first + self.count)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RedisReply {
     Flag(bool),
     Value(Option<Scalar>),
     Whole(Option<ValueReading>),
+    /// The elements that an ordered command read, removed, or took as its pivot.
+    Elements(Vec<NamedValue>),
+    Rank(Option<usize>),
     WrongType,
     NotANumber,
 }

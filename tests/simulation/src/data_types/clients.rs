@@ -1,16 +1,17 @@
 //! Requests: a node carries them out, and the oracle of each key judges them.
 
+use causeway_checker::Violation;
 use causeway_checker::data_types::{
     Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, ValueKind, ValueReading,
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
-use causeway_protocol::types::{Add, Change, Key, Keyspace, Life, Value};
+use causeway_protocol::types::{Add, Change, Key, Life, Value};
 
 use super::member::SimulatedMember;
-use super::ports::{self, LIMITS};
+use super::ports;
 use super::scenario::{Forms, KeyCall};
-use super::{Judgement, SmallCluster, located};
+use super::{Judgement, SmallCluster, located, rare_paths, score_order};
 use crate::session::dot;
 
 /// A write that is ready for the replica, and what the oracles must know of it.
@@ -24,7 +25,7 @@ pub(super) struct Submission {
 impl SmallCluster {
     pub(super) fn request(&mut self, node: usize, call: &KeyCall) -> Judgement {
         let submission = match *call {
-            KeyCall::Commands(ref commands) => self.transact(node, commands),
+            KeyCall::Commands(ref commands) => self.transact(node, commands)?,
             KeyCall::SetAgain(key, ttl) => {
                 let PortReadings { redis: Some(ValueReading { datum: Datum::Plain(value), .. }), http } =
                     self.read(node, key)
@@ -35,7 +36,7 @@ impl SmallCluster {
                     return Ok(());
                 }
                 self.record.coverage.count("string written again");
-                self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])
+                self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])?
             }
             KeyCall::Put { key, value, ttl, has_context } => {
                 let change = Change::Set(Value::from_bytes(&ports::bytes(value)), Life::For(ports::ttl(ttl)));
@@ -60,24 +61,29 @@ impl SmallCluster {
         self.nodes[node].with_staged(self.time, |records, now| ports::read(records, &self.keys[key], now.0))
     }
 
-    fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Submission {
-        // While a peer is older, the Redis port refuses to write sets.
+    fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Result<Submission, Violation> {
+        // While a peer is older, the Redis port writes no collections but hashes.
         let is_old = self.nodes[node].is_old;
-        let is_refused = |command: &RedisCommand| {
-            is_old && matches!(command, RedisCommand::Put(ValueKind::Set, ..) | RedisCommand::Remove(ValueKind::Set, _))
+        let is_refused = |command: &RedisCommand| match *command {
+            RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
+                is_old && kind != ValueKind::Hash
+            }
+            RedisCommand::Ordered(..) => is_old,
+            _ => false,
         };
         let mut replies = vec![Vec::new(); self.keys.len()];
-        let entries = self.nodes[node].with_staged(self.time, |records, now| {
-            let mut keys = Keyspace::new(records, LIMITS, now);
+        let entries = self.nodes[node].transact(self.time, |mut keys| {
             for (key, command) in commands.iter().filter(|(_, command)| !is_refused(command)) {
-                replies[*key].push((*command, ports::execute(&mut keys, &self.keys[*key], *command)));
+                let name = &self.keys[*key];
+                replies[*key].push((*command, ports::execute(&mut keys, name, *command)));
+                score_order::check_spans(&keys, name).map_err(|violation| located(violation, node, name))?;
             }
-            keys.into_changes().expect("the commands are valid and small")
-        });
+            Ok(keys.into_changes().expect("the commands are valid and small"))
+        })?;
         self.record.coverage.count_if(entries.len() > 1, "transaction of several keys");
         let replies = replies.into_iter().enumerate().filter(|(_, replies)| !replies.is_empty());
         let requests = replies.map(|(key, replies)| (key, KeyRequest::Commands(replies))).collect();
-        Submission { entries, replaces: Replaces::Held, requests }
+        Ok(Submission { entries, replaces: Replaces::Held, requests })
     }
 
     /// A client whose context the node does not include writes without one.
@@ -131,7 +137,8 @@ impl SmallCluster {
             let (name, oracle) = (&self.keys[key], &mut self.oracles[key]);
             let outcome = self.nodes[node].with_staged(self.time, |records, _| {
                 self.record.say((self.time - super::BEGIN_MS) * 1_000, || ports::describe(records, name));
-                oracle.execute(&execution, &before, &|moment| ports::read(records, name, moment), &self.durable)
+                oracle.execute(&execution, &before, &|moment| ports::read(records, name, moment), &self.durable)?;
+                score_order::check_records(records, name)
             });
             outcome.map_err(|violation| located(violation, node, name))?;
         }
@@ -157,29 +164,8 @@ impl SmallCluster {
         let op = format::op::decode(&format::op::encode(&append.op)).expect("as it was encoded");
         self.ops.push((op.into(), member.held));
         member.held |= 1 << (self.ops.len() - 1);
-        self.count_op(&append);
+        member.own |= 1 << (self.ops.len() - 1);
+        rare_paths::count_last_op(&mut self.record.coverage, &member.staged);
         Some(append)
-    }
-
-    fn count_op(&mut self, append: &Append) {
-        let coverage = &mut self.record.coverage;
-        for entry in &append.op.entries {
-            for value in entry.value.iter().chain(entry.elements.iter().flat_map(|element| &element.value)) {
-                match value {
-                    Value::Part(part) if part.base.is_some() => coverage.count("part with a base"),
-                    Value::Part(part) if part.continues.is_some() => coverage.count("part on a plain number"),
-                    Value::Renewal(_) => coverage.count("renewal of a counter or collection"),
-                    Value::Tombstone => coverage.count("tombstone"),
-                    Value::Clearing => coverage.count("clearing"),
-                    _ => {}
-                }
-            }
-            let is_new = entry.meta.is_some();
-            let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());
-            for sibling in kept.filter(|_| is_new) {
-                coverage.count_if(matches!(sibling.value, Value::OldMap(_)), "elements over an old map");
-                coverage.count_if(matches!(sibling.value, Value::OldPart(_)), "new part beside an old one");
-            }
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! What nodes get from each other: ops, answers with clocks and horizons, and whole states.
 
-use causeway_checker::data_types::{KeyRequest, OpMask};
+use causeway_checker::data_types::{KeyRequest, OpArrival, OpMask};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
@@ -8,7 +8,7 @@ use causeway_protocol::replica::{Effect, Input, PeerState, Push, Replaces, Reque
 use causeway_protocol::types::Change;
 
 use super::clients::Submission;
-use super::{Judgement, SmallCluster, bits};
+use super::{Judgement, SmallCluster, bits, rare_paths};
 use crate::volume::StateBuilder;
 
 impl SmallCluster {
@@ -18,19 +18,28 @@ impl SmallCluster {
             return Ok(());
         }
         let chosen = choice.and_then(|choice| bits(lacks).nth(choice % lacks.count_ones() as usize));
-        self.push(from, to, chosen.map_or(lacks, |number| (self.ops[number].1 | 1 << number) & lacks));
+        self.push(from, to, chosen.map_or(lacks, |number| (self.ops[number].1 | 1 << number) & lacks))?;
         // Sometimes the next write meets these ops while they are staged.
         if choice.is_some_and(|choice| choice >= 48) { self.observe_staged(to) } else { self.commit(to) }
     }
 
-    fn push(&mut self, from: usize, to: usize, ops: OpMask) {
+    fn push(&mut self, from: usize, to: usize, ops: OpMask) -> Judgement {
         let sender = &self.nodes[from];
         let (SendOrder { push: digest, .. }, _) =
             sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");
         let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
         let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
-        self.nodes[to].feed(Input::Push { request: RequestId(0), push }, self.time);
-        self.nodes[to].held |= ops;
+        let receiver = &mut self.nodes[to];
+        let (held, before) = (receiver.held, receiver.replica.view().double_pops);
+        receiver.feed(Input::Push { request: RequestId(0), push }, self.time);
+        receiver.held |= ops;
+        let double_pops = receiver.replica.view().double_pops - before;
+        let certain = OpArrival { held, own: receiver.own, arrived: ops, double_pops }.judge(&self.oracles)?;
+        self.record.coverage.count_if(certain > 0, "double pop");
+        let pushes = |ops| bits(ops).filter(|number| rare_paths::has_push(&self.ops[*number].0));
+        let is_concurrent = pushes(ops).any(|number| pushes(held & !self.ops[number].1).next().is_some());
+        self.record.coverage.count_if(is_concurrent, "concurrent pushes");
+        Ok(())
     }
 
     pub(super) fn deliver_everywhere(&mut self) -> Judgement {
@@ -107,6 +116,9 @@ impl SmallCluster {
         self.record
             .coverage
             .count_if(ops & !member.held != 0 && member.held & !ops != 0, "states with conflicts merged");
+        let has_scores = self.keys.iter().any(|key| rare_paths::has_scores(&member.volume, key));
+        let is_behind = builder.position() < member.volume.checkpoint().position;
+        self.record.coverage.count_if(has_scores && is_behind, "ops replayed over a score index");
         let installed = member.volume.install(builder);
         member.feed(Input::Installed(installed.into()), self.time);
         (member.durable, member.held) = (member.durable | ops, member.held | ops);

@@ -3,10 +3,11 @@
 use causeway_checker::data_types::{Millis, OpMask};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
-    Append, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
+    Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
 };
-use causeway_protocol::types::{KeyStates, MinProtocol};
+use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol};
 
+use super::ports::LIMITS;
 use super::scenario::{Forms, Layout};
 use crate::machine::peers;
 use crate::volume::{Commit, StateBuilder, Volume};
@@ -17,7 +18,11 @@ pub(super) struct SimulatedMember {
     /// The ops on the volume, and those together with the staged ones.
     pub(super) durable: OpMask,
     pub(super) held: OpMask,
+    /// The ops that it has accepted since its start.
+    pub(super) own: OpMask,
     pub(super) staged: Vec<Append>,
+    /// The checkpoint of a commit that has begun, and the ops that are durable after it.
+    running: Option<(Checkpoint, OpMask)>,
     /// For each link, the replica's last push, and whether it waits for the answer.
     pub(super) pushes: Vec<Option<(SendOrder, bool)>>,
     /// A peer's state that is merged but not installed, with its ops.
@@ -37,7 +42,9 @@ impl SimulatedMember {
             volume: Volume::default(),
             durable: 0,
             held: 0,
+            own: 0,
             staged: Vec::new(),
+            running: None,
             pushes: vec![None; layout.nodes - 1],
             incoming: None,
             copy: (Volume::default(), 0),
@@ -54,6 +61,7 @@ impl SimulatedMember {
     pub(super) fn restart(&mut self, layout: Layout, seed: Seed, time: Millis) {
         self.replica = replica(self.id, layout, seed, self.volume.recover());
         (self.held, self.incoming, self.started) = (self.durable, None, time);
+        (self.own, self.running) = (0, None);
         self.staged.clear();
         self.start(time);
     }
@@ -79,6 +87,12 @@ impl SimulatedMember {
         read(&staged.over(&self.volume), staged.cluster_time)
     }
 
+    /// Passes on the keyspace of its next transaction.
+    pub(super) fn transact<T>(&mut self, time: Millis, run: impl FnOnce(Keyspace<'_>) -> T) -> T {
+        let staged = self.replica.staged_state(self.now(time));
+        run(Keyspace::new(&staged.over(&self.volume), LIMITS, staged.cluster_time).for_op(staged.op_id()))
+    }
+
     pub(super) fn link_to(&self, peer: usize) -> LinkId {
         LinkId(peer - usize::from(peer > self.id.0 as usize))
     }
@@ -97,14 +111,18 @@ impl SimulatedMember {
         others
     }
 
-    /// Makes the staged ops durable, and returns the answers that waited for this.
-    pub(super) fn commit(&mut self, time: Millis) -> Vec<Effect> {
-        if self.staged.is_empty() {
-            return Vec::new();
-        }
-        let commit = Commit::new(std::mem::take(&mut self.staged), self.replica.checkpoint());
+    /// Begins a commit of all staged ops. It takes the place of one that has begun before.
+    pub(super) fn begin_commit(&mut self) {
+        self.running = (!self.staged.is_empty()).then(|| (self.replica.checkpoint(), self.held));
+    }
+
+    /// Makes the ops of the commit that has begun durable, and returns the answers that waited for this.
+    pub(super) fn finish_commit(&mut self, time: Millis) -> Vec<Effect> {
+        let Some((checkpoint, durable)) = self.running.take() else { return Vec::new() };
+        let appends = self.staged.extract_if(.., |append| append.position <= checkpoint.position).collect();
+        let commit = Commit::new(appends, checkpoint);
         self.volume.apply(&commit, time);
-        self.durable = self.held;
+        self.durable = durable;
         self.feed(Input::Persisted { through: commit.through }, time)
     }
 }

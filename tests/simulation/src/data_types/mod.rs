@@ -7,8 +7,11 @@
 mod clients;
 mod exchange;
 mod member;
+mod ordered;
 mod ports;
+mod rare_paths;
 pub mod scenario;
+mod score_order;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -103,6 +106,7 @@ impl SmallCluster {
                 self.request(node, call)?;
                 return if commits { self.commit(node) } else { Ok(()) };
             }
+            Move::NextCommit(node) => self.next_commit(node)?,
             Move::ReadContext(node) => {
                 let SimulatedMember { volume, durable, .. } = &self.nodes[node];
                 self.context = Some((CausalContext::of_state(volume.vector()), *durable));
@@ -147,9 +151,27 @@ impl SmallCluster {
         self.observe(node)
     }
 
-    /// Returns the answers that waited for the commit.
+    fn next_commit(&mut self, node: usize) -> Judgement {
+        let before = self.nodes[node].durable;
+        self.finish_commit(node);
+        let member = &mut self.nodes[node];
+        member.begin_commit();
+        if member.durable == before {
+            return Ok(());
+        }
+        self.record.coverage.count_if(!member.staged.is_empty(), "commit with later ops staged");
+        self.observe(node)?;
+        self.observe_staged(node)
+    }
+
+    /// Commits all staged ops, and returns the answers that waited for this.
     fn make_durable(&mut self, node: usize) -> Vec<Effect> {
-        let answers = self.nodes[node].commit(self.time);
+        self.nodes[node].begin_commit();
+        self.finish_commit(node)
+    }
+
+    fn finish_commit(&mut self, node: usize) -> Vec<Effect> {
+        let answers = self.nodes[node].finish_commit(self.time);
         if let Some((_, ops)) = self.durable.last() {
             self.durable.push((self.time, ops | self.nodes[node].durable));
         }
@@ -164,7 +186,9 @@ impl SmallCluster {
             let ops = || Vec::from_iter(bits(*durable));
             self.record.say(at, || format!("node{node} has {:?}, {key}: {}", ops(), ports::describe(volume, key)));
             let read = |moment| ports::read(volume, key, moment);
-            oracle.observe(*durable, &read).map_err(|violation| located(violation, node, key))?;
+            let outcome = oracle.observe(*durable, &read).and_then(|()| score_order::check_records(volume, key));
+            outcome.map_err(|violation| located(violation, node, key))?;
+            rare_paths::count_scores(&mut self.record.coverage, volume, key);
         }
         Ok(())
     }
@@ -175,7 +199,8 @@ impl SmallCluster {
         self.nodes[node].with_staged(self.time, |records, _| {
             self.keys.iter().zip(&mut self.oracles).try_for_each(|(key, oracle)| {
                 let read = |moment| ports::read(records, key, moment);
-                oracle.observe(held, &read).map_err(|violation| located(violation, node, key))
+                let outcome = oracle.observe(held, &read).and_then(|()| score_order::check_records(records, key));
+                outcome.map_err(|violation| located(violation, node, key))
             })
         })
     }

@@ -1,13 +1,15 @@
 //! What the two ports make of the records, in the checker's own types. Commands use the keyspace as the Redis port does.
 
 use causeway_checker::data_types::{
-    Datum, FOREVER, Millis, NAMES, PortReadings, RedisCommand, RedisReply, Scalar, ValueKind, ValueReading,
+    Datum, FOREVER, Millis, NAMES, NamedValue, PortReadings, RedisCommand, RedisReply, Scalar, ValueKind, ValueReading,
 };
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{
-    CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, NameRange, ShownValue,
-    Ttl, whole_number,
+    CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, Name, NameRange, Score,
+    ShownValue, Ttl, whole_number,
 };
+
+use super::ordered;
 
 pub(super) const LIMITS: KeyspaceLimits =
     KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 10, op_keys: 100, op_bytes: 1 << 20 };
@@ -15,7 +17,17 @@ pub(super) const LIMITS: KeyspaceLimits =
 /// The second is too long for an address.
 const ELEMENT_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], b"\xff", b"a"];
 
-const READABLE: &str = "nothing damages simulated records";
+/// The members of sorted sets, in order. The addresses of the two long ones have the opposite order.
+const MEMBER_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], &[b'n'; 258], b"\xff"];
+
+const KINDS: [(ValueKind, CollectionType); CollectionType::ALL.len()] = [
+    (ValueKind::Hash, CollectionType::Hash),
+    (ValueKind::Set, CollectionType::Set),
+    (ValueKind::SortedSet, CollectionType::SortedSet),
+    (ValueKind::List, CollectionType::List),
+];
+
+pub(super) const READABLE: &str = "nothing damages simulated records";
 
 pub(super) fn bytes(scalar: Scalar) -> Vec<u8> {
     match scalar {
@@ -41,18 +53,47 @@ pub(super) fn ttl(ms: Millis) -> Ttl {
     if ms == FOREVER { Ttl::Unlimited } else { Ttl::Millis(ms) }
 }
 
-fn collection_type(kind: ValueKind) -> CollectionType {
-    if kind == ValueKind::Set { CollectionType::Set } else { CollectionType::Hash }
+pub(super) fn collection_type(kind: ValueKind) -> CollectionType {
+    KINDS.into_iter().find(|(other, _)| *other == kind).expect("only collections have elements").1
+}
+
+fn value_kind(kind: CollectionType) -> ValueKind {
+    KINDS.into_iter().find(|(_, other)| *other == kind).expect("the oracle knows all types").0
+}
+
+pub(super) fn names(kind: CollectionType) -> [&'static [u8]; NAMES] {
+    if kind == CollectionType::SortedSet { MEMBER_NAMES } else { ELEMENT_NAMES }
+}
+
+pub(super) fn score(quarters: i64) -> Score {
+    Score::new(quarters as f64 / 4.0).expect("it is a number")
+}
+
+fn element_value(kind: CollectionType, bytes: &[u8]) -> Scalar {
+    if kind != CollectionType::SortedSet {
+        return scalar(bytes);
+    }
+    let quarters = Score::from_bytes(bytes).expect("a member has a score").get() * 4.0;
+    assert!(quarters.fract() == 0.0, "no client wrote {quarters} quarters");
+    Scalar::Number(quarters as i64)
+}
+
+/// Returns the value of an element of a list. It begins with the name by which the oracle knows the element.
+pub(super) fn list_value(name: usize, value: Scalar) -> Vec<u8> {
+    [vec![name as u8], bytes(value)].concat()
+}
+
+pub(super) fn named_value(Element { address, name, value }: &Element) -> NamedValue {
+    let kind = address.kind();
+    if kind == CollectionType::List {
+        return (value[0].into(), scalar(&value[1..]));
+    }
+    let name = names(kind).iter().position(|known| **known == **name).expect("no client wrote such a name");
+    (name, element_value(kind, value))
 }
 
 fn collection(kind: CollectionType, len: u64, found: impl Iterator<Item = Element>) -> Datum {
-    let mut elements = [None; NAMES];
-    for Element { name, value, .. } in found {
-        let index = ELEMENT_NAMES.iter().position(|known| **known == *name).expect("no client wrote such a name");
-        assert!(elements[index].replace(scalar(&value)).is_none(), "an element is listed twice");
-    }
-    let kind = if kind == CollectionType::Set { ValueKind::Set } else { ValueKind::Hash };
-    Datum::Collection { kind, len: len as usize, elements }
+    Datum::collection(value_kind(kind), len as usize, &Vec::from_iter(found.map(|it| named_value(&it))))
 }
 
 /// Reads a key on both ports. HTTP reads the elements in reverse.
@@ -66,7 +107,7 @@ pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> PortReadi
             ShownValue::Collection(it) if it.is_empty(key, records).expect(READABLE) => continue,
             ShownValue::Collection(it) => {
                 let elements = it.elements(key, records, &NameRange::of(it.kind).reversed()).flatten();
-                collection(it.kind, it.len(key, records).expect(READABLE), elements)
+                collection(it.kind, it.len(key, records).expect(READABLE), Vec::from_iter(elements).into_iter().rev())
             }
         };
         http.push(ValueReading { datum, end: sibling.expiry.at.0 });
@@ -87,8 +128,7 @@ fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, Ke
 /// Describes what a key shows before any end, and its records.
 pub(super) fn describe(records: &dyn KeyStates, key: &str) -> String {
     let elements = records.elements(key, &NameRange::all()).flatten();
-    let elements =
-        elements.map(|(name, record)| (format!("{:?}", &name.as_bytes()[..name.as_bytes().len().min(2)]), record));
+    let elements = elements.map(|(name, record)| (describe_name(&name), record));
     let mut text = format!("{:?}", read(records, key, 0));
     for (address, record) in records.siblings(key).map(|record| (key.to_owned(), record)).into_iter().chain(elements) {
         for it in record.iter() {
@@ -97,6 +137,13 @@ pub(super) fn describe(records: &dyn KeyStates, key: &str) -> String {
         }
     }
     text
+}
+
+/// A long name ends with its hash.
+fn describe_name(name: &Name) -> String {
+    let bytes = name.as_bytes();
+    let shown = if name.short().is_some() { bytes } else { &[bytes[0], bytes[bytes.len() - 1]] };
+    shown.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 pub(super) fn execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> RedisReply {
@@ -109,9 +156,6 @@ pub(super) fn execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand)
 
 fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Result<RedisReply, KeyspaceError> {
     let value_of = |item: &Option<Item>| item.as_ref().map(|item| string(&item.value));
-    let element = |keys: &Keyspace<'_>, kind, name: usize| {
-        keys.element(key, collection_type(kind), ELEMENT_NAMES[name]).map(|value| value.as_deref().map(scalar))
-    };
     Ok(match command {
         RedisCommand::Set { value, ttl: given, only_if_absent } => {
             let old = keys.get(key)?;
@@ -136,22 +180,42 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
         RedisCommand::Del => RedisReply::Flag(keys.delete(key)?),
         RedisCommand::Expire(ms) => renew(keys, key, Ttl::Millis(ms))?,
         RedisCommand::Persist => renew(keys, key, Ttl::Unlimited)?,
+        RedisCommand::Put(ValueKind::SortedSet, name, Scalar::Number(quarters)) => {
+            RedisReply::Flag(keys.put_score(key, MEMBER_NAMES[name], score(quarters))?)
+        }
         RedisCommand::Put(kind, name, value) => {
             RedisReply::Flag(keys.put_element(key, collection_type(kind), ELEMENT_NAMES[name], &bytes(value))?)
         }
         RedisCommand::Remove(kind, name) => {
-            RedisReply::Flag(keys.remove_element(key, collection_type(kind), ELEMENT_NAMES[name])?)
+            let kind = collection_type(kind);
+            RedisReply::Flag(keys.remove_element(key, kind, names(kind)[name])?)
         }
-        RedisCommand::HIncrBy(name, amount) => match element(keys, ValueKind::Hash, name)? {
-            Some(Scalar::Text(_)) => RedisReply::NotANumber,
-            _ => {
-                keys.add_to_field(key, ELEMENT_NAMES[name], amount.into())?;
-                RedisReply::Value(element(keys, ValueKind::Hash, name)?)
-            }
-        },
-        RedisCommand::Get(kind, name) => RedisReply::Value(element(keys, kind, name)?),
+        RedisCommand::Raise(kind, name, amount) => raise(keys, key, collection_type(kind), name, amount)?,
+        RedisCommand::Get(kind, name) => RedisReply::Value(element(keys, key, collection_type(kind), name)?),
         RedisCommand::Read => RedisReply::Whole(read_whole(keys, key)?),
+        RedisCommand::Ordered(kind, command) => ordered::execute(keys, key, collection_type(kind), command)?,
     })
+}
+
+fn element(keys: &Keyspace<'_>, key: &str, kind: CollectionType, name: usize) -> Result<Option<Scalar>, KeyspaceError> {
+    Ok(keys.element(key, kind, names(kind)[name])?.map(|value| element_value(kind, &value)))
+}
+
+fn raise(
+    keys: &mut Keyspace<'_>,
+    key: &str,
+    kind: CollectionType,
+    name: usize,
+    amount: i64,
+) -> Result<RedisReply, KeyspaceError> {
+    let Scalar::Number(old) = element(keys, key, kind, name)?.unwrap_or(Scalar::Number(0)) else {
+        return Ok(RedisReply::NotANumber);
+    };
+    match kind {
+        CollectionType::SortedSet => keys.raise_score(key, MEMBER_NAMES[name], score(old + amount))?,
+        _ => keys.add_to_field(key, ELEMENT_NAMES[name], amount.into())?,
+    }
+    Ok(RedisReply::Value(element(keys, key, kind, name)?))
 }
 
 fn renew(keys: &mut Keyspace<'_>, key: &str, ttl: Ttl) -> Result<RedisReply, KeyspaceError> {

@@ -1,7 +1,10 @@
 //! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
 
+mod ordered;
+
 use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Scalar, ValueKind};
 use fastrand::Rng;
+use ordered::OrderedClients;
 
 use crate::schedule::pick;
 
@@ -40,6 +43,21 @@ pub enum Forms {
     OldInSecret,
 }
 
+impl Forms {
+    pub fn of(seed: u64) -> Self {
+        if seed % 8 == 7 { Self::OldAtFirst } else { Self::New }
+    }
+}
+
+/// Which types the clients write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Types {
+    /// Strings, counters, hashes and sets.
+    Unordered,
+    /// Sorted sets and lists, and on some keys all types.
+    Ordered,
+}
+
 /// Numbers are nodes, unless they have a name.
 #[derive(Clone, Debug)]
 pub enum Move {
@@ -49,6 +67,8 @@ pub enum Move {
         call: KeyCall,
         commits: bool,
     },
+    /// The node finishes the commit that it has begun, and begins one with the ops that it has staged since.
+    NextCommit(usize),
     /// The client of HTTP reads at a node, and keeps the context.
     ReadContext(usize),
     /// `choice` selects one of the ops that the receiver lacks. It gets that op and those that it depends on.
@@ -106,7 +126,11 @@ enum KeyUsage {
     Hash,
     HashOfCounters,
     Set,
+    SortedSet,
+    List,
+    /// All types but sorted sets and lists.
     Mixed,
+    All,
 }
 
 struct ScenarioGenerator {
@@ -126,21 +150,29 @@ struct ScenarioGenerator {
     requests: u8,
     increments: u32,
     values: u32,
+    /// Whether commits take so long that several ops are staged meanwhile.
+    has_slow_disks: bool,
+    ordered: OrderedClients,
 }
 
 pub fn generate(seed: u64) -> TypesScenario {
-    let forms = if seed % 8 == 7 { Forms::OldAtFirst } else { Forms::New };
-    generate_with(seed, forms)
+    let types = if seed / 8 % 2 == 1 { Types::Ordered } else { Types::Unordered };
+    generate_with(seed, Forms::of(seed), types)
 }
 
-pub fn generate_with(seed: u64, forms: Forms) -> TypesScenario {
-    let mut generator = ScenarioGenerator::new(seed, forms);
+pub fn generate_with(seed: u64, forms: Forms, types: Types) -> TypesScenario {
+    let mut generator = ScenarioGenerator::new(seed, forms, types);
     let count = generator.rng.usize(16..40);
     let mut moves = Vec::with_capacity(2 * count);
     if forms == Forms::OldAtFirst {
         generator.old_phase(&mut moves);
     }
-    moves.extend((0..count).map(|_| (generator.pause(), generator.any_move())));
+    for _ in 0..count {
+        moves.push((generator.pause(), generator.any_move()));
+        if let Some((_, Move::Request { node, .. })) = moves.last().filter(|_| generator.has_slow_disks) {
+            moves.extend(generator.rng.bool().then_some((0, Move::NextCommit(*node))));
+        }
+    }
     TypesScenario { seed, layout: generator.layout, moves }
 }
 
@@ -156,8 +188,8 @@ impl TypesScenario {
 }
 
 impl ScenarioGenerator {
-    fn new(seed: u64, forms: Forms) -> Self {
-        use KeyUsage::{Counter, Hash, HashOfCounters, Mixed, Set, String};
+    fn new(seed: u64, forms: Forms, types: Types) -> Self {
+        use KeyUsage::{All, Counter, Hash, HashOfCounters, List, Mixed, Set, SortedSet, String};
         let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
         let layout = Layout {
             nodes: *pick(&mut rng, &[2, 3, 3, 3, 3, 4]),
@@ -165,9 +197,14 @@ impl ScenarioGenerator {
             max_removed_elements: *pick(&mut rng, &[1, 2, 10_000, 10_000, 10_000, 10_000]),
             forms,
         };
-        let usages = [String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed];
+        let usages: &[_] = match types {
+            Types::Unordered => {
+                &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]
+            }
+            Types::Ordered => &[SortedSet, SortedSet, List, List, All],
+        };
         Self {
-            usages: (0..layout.keys).map(|_| *pick(&mut rng, &usages)).collect(),
+            usages: (0..layout.keys).map(|_| *pick(&mut rng, usages)).collect(),
             names: rng.usize(2..=NAMES),
             unit: *pick(&mut rng, &[1, 1, 1_000]),
             has_ends: rng.u8(0..4) > 0,
@@ -179,6 +216,8 @@ impl ScenarioGenerator {
             requests: rng.u8(40..70),
             increments: 0,
             values: 0,
+            has_slow_disks: types == Types::Ordered && rng.u8(0..3) == 0,
+            ordered: OrderedClients::new(layout.keys),
             layout,
             rng,
         }
@@ -213,7 +252,7 @@ impl ScenarioGenerator {
         let node = self.rng.usize(0..nodes);
         let other = (node + self.rng.usize(1..nodes)) % nodes;
         if self.rng.u8(0..100) < self.requests {
-            return Move::Request { node, call: self.call(), commits: self.rng.u8(0..5) > 0 };
+            return Move::Request { node, call: self.call(), commits: self.rng.u8(0..5) > 0 && !self.has_slow_disks };
         }
         match self.rng.u8(0..32) {
             0..2 => Move::DeliverEverywhere,
@@ -241,10 +280,14 @@ impl ScenarioGenerator {
         }
     }
 
-    fn amount(&mut self) -> i64 {
-        // The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
+    /// The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
+    fn adds_zero(&mut self) -> bool {
         let is_certain = !self.has_ends && !self.has_http && self.layout.max_removed_elements >= NAMES;
-        if is_certain && self.rng.u8(0..8) == 0 {
+        is_certain && self.rng.u8(0..8) == 0
+    }
+
+    fn amount(&mut self) -> i64 {
+        if self.adds_zero() {
             return 0;
         }
         self.increments += 1;
@@ -260,15 +303,17 @@ impl ScenarioGenerator {
     }
 
     fn usage(&mut self, key: usize) -> KeyUsage {
+        use KeyUsage::{Counter, HashOfCounters, List, Set, SortedSet, String};
         let usage = match self.usages[key] {
-            KeyUsage::Mixed => {
-                *pick(&mut self.rng, &[KeyUsage::String, KeyUsage::Counter, KeyUsage::HashOfCounters, KeyUsage::Set])
+            KeyUsage::Mixed => *pick(&mut self.rng, &[String, Counter, HashOfCounters, Set]),
+            KeyUsage::All => {
+                *pick(&mut self.rng, &[String, Counter, HashOfCounters, Set, SortedSet, SortedSet, List, List])
             }
             usage => usage,
         };
         match usage {
-            KeyUsage::Counter if self.increments >= BASE_BIT - 2 => KeyUsage::String,
-            KeyUsage::HashOfCounters if self.increments >= BASE_BIT - 2 => KeyUsage::Hash,
+            Counter if self.increments >= BASE_BIT - 2 => String,
+            HashOfCounters if self.increments >= BASE_BIT - 2 => KeyUsage::Hash,
             usage => usage,
         }
     }
@@ -306,6 +351,8 @@ impl ScenarioGenerator {
                 ttl => RedisCommand::Expire(ttl),
             },
             (_, 5 | 6) if may_read => RedisCommand::Read,
+            (KeyUsage::SortedSet, _) => self.on_sorted_set(name),
+            (KeyUsage::List, _) => self.on_list(key),
             (KeyUsage::String | KeyUsage::Counter, 7) => RedisCommand::GetDel,
             (KeyUsage::String, _) => self.set(2),
             (KeyUsage::Counter, 8..12) => self.set(7),
@@ -315,7 +362,7 @@ impl ScenarioGenerator {
             (KeyUsage::Set, _) => RedisCommand::Put(kind, name, Scalar::Member),
             (KeyUsage::Hash, _) => RedisCommand::Put(kind, name, self.value(2)),
             (_, 12 | 13) => RedisCommand::Put(kind, name, self.value(7)),
-            (_, _) => RedisCommand::HIncrBy(name, self.amount()),
+            (_, _) => RedisCommand::Raise(kind, name, self.amount()),
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct Place {
 
 pub(crate) const WRITE: &str = "protocol/src/replica/write.rs";
 pub(crate) const STAGING: &str = "protocol/src/replica/staging.rs";
-const OVERLAY: &str = "protocol/src/replica/overlay.rs";
+pub(crate) const OVERLAY: &str = "protocol/src/replica/overlay.rs";
 const RECEIVE: &str = "protocol/src/replica/receive.rs";
 const LINK: &str = "protocol/src/replica/link.rs";
 const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";

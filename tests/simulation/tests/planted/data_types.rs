@@ -1,15 +1,21 @@
 //! The planted bugs that only the schedules for data types can find.
 
-use crate::bugs::{Bug, INCOMING_STATE, STATE_MERGE, at, one};
+use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STAGING, STATE_MERGE, at, one};
 use crate::extended::REWRITE;
 
 const CLEANUP: &str = "protocol/src/types/cleanup.rs";
 const COLLECTION: &str = "protocol/src/types/collection/mod.rs";
 const COLLECTION_WRITE: &str = "protocol/src/types/collection/write.rs";
 const COUNTER: &str = "protocol/src/types/counter.rs";
+const DOUBLE_POPS: &str = "protocol/src/replica/double_pops.rs";
+const DRAFT: &str = "protocol/src/types/collection/draft.rs";
 const KEY_STATE: &str = "protocol/src/types/key_state.rs";
 const LIFETIME: &str = "protocol/src/types/lifetime.rs";
+const LIST: &str = "protocol/src/types/collection/list.rs";
 const RESETS: &str = "protocol/src/types/resets.rs";
+const SORTED_SET: &str = "protocol/src/types/collection/sorted_set.rs";
+const SPAN: &str = "protocol/src/types/collection/span.rs";
+const VOLUME: &str = "tests/simulation/src/volume.rs";
 
 pub(crate) const TYPES_BUGS: &[Bug] = &[
     // The rules of release 0.2.0.
@@ -61,7 +67,45 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one("clearing-hides-nothing", &[at(COLLECTION, "«Some(meta.written) > self.cleared»", "true")]),
     one("clearing-hides-the-next-life", &[at(REWRITE, "«cleared.0.saturating_add(1)»", "cleared.0")]),
     one("empty-collection-hides-other-values", &[at(KEY_STATE, "«collection.is_empty(key, records)?»", "false")]),
+    // Sorted sets.
+    one("reset-leaves-a-carried-score", &[at(SORTED_SET, "part.base.filter(|_| «undone.is_none()»)", "true")]),
+    one("reset-undoes-no-score", &[at(SORTED_SET, ".map(|term| «-term»)", "term * 0.0")]),
+    one("index-keeps-the-old-score", &[at(STAGING, "score_index_changes(name, «old», new)", "new")]),
+    one(
+        "index-lists-hidden-scores",
+        &[at(SORTED_SET, "«record.score_of(|it| collection.has(it)) == Some(*score)»", "true")],
+    ),
+    one("index-counts-earlier-lives", &[at(SORTED_SET, "«since(it) >= life»", "since(it).is_some()")]),
+    one("index-used-beside-a-clearing", &[at(SORTED_SET, "«self.cleared < Some(self.since)»", "true")]),
+    one("long-members-in-hash-order", &[at(SPAN, "if «kind == SortedSet» {", "false")]),
+    one("draft-keeps-the-old-score", &[at(DRAFT, "= «ordered(earlier)» {", "None")]),
+    // Lists.
+    one("position-without-op", &[at(OVERLAY, "«self.overlay.0.hasher().hash_one(self.position)»", "0")]),
+    one("push-ignores-the-time", &[at(LIST, "«self.now().0».saturating_mul", "1_u64")]),
+    one("push-goes-by-the-time-alone", &[at(LIST, "{ «step.tick >= present» }", "step.tick == present")]),
+    one(
+        "push-continues-the-other-end",
+        &[at(LIST, "{ «step.tick <= present» }", "step.tick <= present || step.op_id == self.op_id")],
+    ),
+    one("pushes-of-an-op-interleave", &[at(LIST, "End::Last) if «own.op_id == self.op_id»", "false")]),
+    one("insert-ignores-the-next-element", &[at(LIST, "«low == high»", "false")]),
+    // Pops.
+    one("draft-returns-to-popped-elements", &[at(DRAFT, "«!self.elements.contains_key(&element.address)»", "true")]),
+    one("draft-skips-to-the-other-end", &[at(DRAFT, "usize::from(«range.is_reverse»)", "!range.is_reverse")]),
+    one("overlay-keeps-an-old-end", &[at(OVERLAY, "«range.is_before(name, first)»", "false")]),
+    one("double-pop-not-counted", &[at(DOUBLE_POPS, "self.count += «doubles as u64»", "0")]),
+    one("every-pop-of-a-peer-is-double", &[at(DOUBLE_POPS, "«record.get(*dot).is_none()»", "true")]),
+    one(
+        "pop-of-a-peer-counts-as-own",
+        &[at(
+            STAGING,
+            "«self.pops.note(entry, &old, matches!(source, OpSource::Client(..)))»",
+            "self.pops.note(entry, &old, true).or_else(|| self.pops.note(entry, &old, false).filter(|_| false))",
+        )],
+    ),
     // State transfer.
+    one("merge-forgets-the-score-index", &[at(INCOMING_STATE, "(name, &none, «&merged»)", "&none")]),
+    one("replay-keeps-the-old-score", &[at(VOLUME, "(&element.name, «before», record)", "record")]),
     one("merge-forgets-the-tally", &[at(INCOMING_STATE, "«siblings.tally.add(name, &merged)»;", "()")]),
     one(
         "merge-drops-tombstones",

@@ -1,0 +1,99 @@
+//! The commands that scenarios have for sorted sets and lists.
+
+use std::ops::Bound;
+
+use causeway_checker::data_types::{LIST_NAMES, NAMES, OrderedCommand, Ranks, RedisCommand, Scalar, Side, ValueKind};
+
+use super::ScenarioGenerator;
+use crate::schedule::pick;
+
+/// Like [`BASE_BIT`](super::BASE_BIT), but so low that all sums of scores fit into the 53 bits of an `f64`.
+const SCORE_BIT: u32 = 44;
+
+/// What the clients have done so far.
+pub(super) struct OrderedClients {
+    increments: u32,
+    /// How many scores each member has got. So a member gets a score only once, but members often have equal scores.
+    scores: [i64; NAMES],
+    /// For each key, how many elements its list has got.
+    list_names: Vec<usize>,
+    /// What chose the last command for a list: its kind, its side and its rank.
+    list_choice: (u8, Side, usize),
+}
+
+impl OrderedClients {
+    pub(super) fn new(keys: usize) -> Self {
+        Self { increments: 0, scores: [0; NAMES], list_names: vec![0; keys], list_choice: (0, Side::Last, 0) }
+    }
+}
+
+/// Returns -1, 2, -3, 4 and so on, above the bits of the increments.
+fn nth_score(count: i64) -> i64 {
+    (if count % 2 == 0 { count } else { -count }) << SCORE_BIT
+}
+
+impl ScenarioGenerator {
+    pub(super) fn on_sorted_set(&mut self, name: usize) -> RedisCommand {
+        let kind = ValueKind::SortedSet;
+        let command = match self.rng.u8(0..28) {
+            0..8 if self.ordered.increments < SCORE_BIT - 2 => {
+                return RedisCommand::Raise(kind, name, self.score_amount());
+            }
+            0..16 => {
+                self.ordered.scores[name] += 1;
+                return RedisCommand::Put(kind, name, Scalar::Number(nth_score(self.ordered.scores[name])));
+            }
+            16 | 17 => return RedisCommand::Remove(kind, name),
+            18..23 => OrderedCommand::Pop(self.side()),
+            23 => OrderedCommand::Trim(self.ranks()),
+            24 => OrderedCommand::Range(self.ranks()),
+            25 => OrderedCommand::Rank(name),
+            26 => OrderedCommand::Names(self.bound(NAMES), self.bound(NAMES), self.side()),
+            _ => {
+                let [min, max] = [(); 2].map(|()| self.bound(5).map(|count| nth_score(count as i64)));
+                OrderedCommand::Scores(min, max, self.side())
+            }
+        };
+        RedisCommand::Ordered(kind, command)
+    }
+
+    pub(super) fn on_list(&mut self, key: usize) -> RedisCommand {
+        // Repeated commands make runs of pushes, inserts into the same gap, and double pops.
+        if self.rng.bool() {
+            self.ordered.list_choice = (self.rng.u8(0..24), self.side(), self.rng.usize(0..LIST_NAMES));
+        }
+        let (name, (choice, side, rank)) = (self.ordered.list_names[key], self.ordered.list_choice);
+        let command = match choice {
+            0..9 if name < LIST_NAMES => OrderedCommand::Push(side, name),
+            9..14 if name < LIST_NAMES => OrderedCommand::Insert { rank: rank % 2, side, name },
+            14..19 => OrderedCommand::Pop(side),
+            19 => OrderedCommand::Trim(self.ranks()),
+            20 => OrderedCommand::Range(self.ranks()),
+            _ => OrderedCommand::Replace(rank, self.value(0)),
+        };
+        let is_new = matches!(command, OrderedCommand::Push(..) | OrderedCommand::Insert { .. });
+        self.ordered.list_names[key] += usize::from(is_new);
+        RedisCommand::Ordered(ValueKind::List, command)
+    }
+
+    fn score_amount(&mut self) -> i64 {
+        if self.adds_zero() {
+            return 0;
+        }
+        self.ordered.increments += 1;
+        pick(&mut self.rng, &[1, 1, -1]) << (self.ordered.increments - 1)
+    }
+
+    fn side(&mut self) -> Side {
+        *pick(&mut self.rng, &[Side::First, Side::Last])
+    }
+
+    fn ranks(&mut self) -> Ranks {
+        Ranks { first: self.rng.usize(0..LIST_NAMES), count: self.rng.usize(1..4) }
+    }
+
+    fn bound(&mut self, values: usize) -> Bound<usize> {
+        let value = self.rng.usize(0..values);
+        *pick(&mut self.rng, &[Bound::Included(value), Bound::Excluded(value), Bound::Unbounded])
+    }
+}
