@@ -88,6 +88,12 @@ fn seeds_of_data_types_that_failed_once_pass() {
     }
 }
 
+/// The oracle once missed that a renewal of a string also renews the collection beside it.
+#[test]
+fn renewal_continues_the_life_of_a_hidden_collection() {
+    assert_eq!(Suite::Types.play(131_883, None, false).1.violations, []);
+}
+
 /// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
 #[test]
 fn oracle_finds_the_faults_of_the_old_forms() {

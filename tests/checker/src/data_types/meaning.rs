@@ -53,7 +53,9 @@ impl Interpreter<'_> {
         let wall = if is_plain_number { self.op.hlc >> 16 } else { now };
         let (earliest, latest) = (now.min(wall), now.max(wall));
         let mut since = earliest;
-        for kind in ValueKind::ALL.into_iter().filter(|kind| kinds[*kind as usize] && !intent.resets) {
+        // A renewal also continues the lives of the values that Redis does not show.
+        let continues = |kind: &ValueKind| kinds[*kind as usize] || intent.sets_end && !intent.writes_value;
+        for kind in ValueKind::ALL.into_iter().filter(|kind| continues(kind) && !intent.resets) {
             let facts = slots_of(kind).fold(0, |facts, slot| facts | self.past.may[slot]);
             let life = self.past.among((facts | self.past.may_end) & !self.past.expired(kind, false));
             since = life.filter(|it| it.is_of(kind)).map(|it| it.times.since).fold(since, Millis::min);

@@ -58,7 +58,9 @@ pub use reading::{
     Datum, FOREVER, LIST_NAMES, Millis, NAMES, NamedValue, PortReadings, Scalar, ValueKind, ValueReading,
 };
 use redis::RedisKey;
-pub use request::{Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, Ranks, RedisCommand, RedisReply, Side};
+pub use request::{
+    Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply, Side,
+};
 
 use crate::Violation;
 

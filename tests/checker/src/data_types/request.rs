@@ -47,9 +47,9 @@ pub enum OrderedCommand {
     /// `LPOP`, `RPOP`, `ZPOPMIN` or `ZPOPMAX`.
     Pop(Side),
     /// `LREM`, `LTRIM` or `ZREMRANGEBYRANK`.
-    Trim(Ranks),
+    Trim(RankRange),
     /// `LRANGE` or `ZRANGE`.
-    Range(Ranks),
+    Range(RankRange),
     /// `ZRANK` of a name.
     Rank(usize),
     /// `ZRANGE … BYSCORE`, read from one side.
@@ -66,12 +66,12 @@ pub enum Side {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ranks {
+pub struct RankRange {
     pub first: usize,
     pub count: usize,
 }
 
-impl Ranks {
+impl RankRange {
     /// Returns the ranks in a collection of this length.
     pub fn within(self, len: usize) -> Range<usize> {
         let first = self.first % len.max(1);

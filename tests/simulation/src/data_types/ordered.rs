@@ -1,6 +1,6 @@
 //! The commands that depend on the order of a list or a sorted set. They use the keyspace as the Redis port does.
 
-use causeway_checker::data_types::{OrderedCommand, Ranks, RedisReply, Scalar, Side};
+use causeway_checker::data_types::{OrderedCommand, RankRange, RedisReply, Scalar, Side};
 use causeway_protocol::types::{Cause, CollectionType, Element, End, Keyspace, KeyspaceError, Span};
 
 use super::ports::{list_value, named_value, names, score};
@@ -18,12 +18,12 @@ pub(super) fn execute(
         }
         OrderedCommand::Insert { rank, side, name } => {
             let (pivot, value) =
-                (ranked(keys, key, kind, Ranks { first: rank, count: 1 })?, list_value(name, Scalar::NEW_IN_LIST));
+                (ranked(keys, key, kind, RankRange { first: rank, count: 1 })?, list_value(name, Scalar::NEW_IN_LIST));
             pivot.iter().try_for_each(|pivot| keys.insert(key, pivot, end(side), &value))?;
             pivot
         }
         OrderedCommand::Replace(rank, value) => {
-            let old = ranked(keys, key, kind, Ranks { first: rank, count: 1 })?;
+            let old = ranked(keys, key, kind, RankRange { first: rank, count: 1 })?;
             for element in &old {
                 keys.put_element(key, kind, &element.name, &list_value(named_value(element).0, value))?;
             }
@@ -56,7 +56,12 @@ fn end(side: Side) -> End {
     if side == Side::First { End::First } else { End::Last }
 }
 
-fn ranked(keys: &Keyspace<'_>, key: &str, kind: CollectionType, ranks: Ranks) -> Result<Vec<Element>, KeyspaceError> {
+fn ranked(
+    keys: &Keyspace<'_>,
+    key: &str,
+    kind: CollectionType,
+    ranks: RankRange,
+) -> Result<Vec<Element>, KeyspaceError> {
     let ranks = ranks.within(keys.len(key, kind)? as usize);
     let (from, elements) = keys.ranked(key, kind, ranks.start as u64..ranks.end as u64)?;
     let mut elements = elements.collect::<Result<Vec<_>, _>>()?;

@@ -18,7 +18,7 @@ pub(super) const LIMITS: KeyspaceLimits =
 const ELEMENT_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], b"\xff", b"a"];
 
 /// The members of sorted sets, in order. The addresses of the two long ones have the opposite order.
-const MEMBER_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], &[b'n'; 258], b"\xff"];
+const MEMBER_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], &[b'n'; 259], b"\xff"];
 
 const KINDS: [(ValueKind, CollectionType); CollectionType::ALL.len()] = [
     (ValueKind::Hash, CollectionType::Hash),

@@ -2,7 +2,9 @@
 
 use std::ops::Bound;
 
-use causeway_checker::data_types::{LIST_NAMES, NAMES, OrderedCommand, Ranks, RedisCommand, Scalar, Side, ValueKind};
+use causeway_checker::data_types::{
+    LIST_NAMES, NAMES, OrderedCommand, RankRange, RedisCommand, Scalar, Side, ValueKind,
+};
 
 use super::ScenarioGenerator;
 use crate::schedule::pick;
@@ -88,8 +90,8 @@ impl ScenarioGenerator {
         *pick(&mut self.rng, &[Side::First, Side::Last])
     }
 
-    fn ranks(&mut self) -> Ranks {
-        Ranks { first: self.rng.usize(0..LIST_NAMES), count: self.rng.usize(1..4) }
+    fn ranks(&mut self) -> RankRange {
+        RankRange { first: self.rng.usize(0..LIST_NAMES), count: self.rng.usize(1..4) }
     }
 
     fn bound(&mut self, values: usize) -> Bound<usize> {
