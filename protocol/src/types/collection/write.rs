@@ -118,8 +118,14 @@ impl Rewrite<'_> {
         let heads = siblings.iter().filter(|it| it.meta.is_some() && head(siblings, kind, it).is_some());
         let is_all_hidden = heads.clone().next().is_none() && tally.live(kind, |since| Some(since) > cleared) == 0;
         let mut left = tally.live(kind, |_| true).saturating_sub(named);
-        if left == 0 || is_all_hidden {
+        if left == 0 {
             return Ok(cleared);
+        }
+        if is_all_hidden {
+            // A hidden head comes with elements that another node may lack when it ends the clearing. They must stay hidden.
+            let is_head = |it: &Sibling| it.meta.is_some() && it.value.collection_type() == Some(kind);
+            let repeats = siblings.iter().any(|it| is_head(it) && (self.is_seen)(it.dot));
+            return Ok(cleared.map(|through| if repeats { self.clear(kind, through) } else { through }));
         }
         let seen = heads.clone().filter(|it| (self.is_seen)(it.dot)).map(|it| it.meta().written).max();
         let through = if heads.clone().all(|it| (self.is_seen)(it.dot)) { seen.max(Some(self.next.now)) } else { seen };
