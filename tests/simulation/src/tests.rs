@@ -94,6 +94,12 @@ fn renewal_continues_the_life_of_a_hidden_collection() {
     assert_eq!(Suite::Types.play(131_883, None, false).1.violations, []);
 }
 
+/// One node ended a clearing while another deleted the key again, with an element that only the second one had.
+#[test]
+fn delete_beside_a_clearing_takes_hidden_elements() {
+    assert_eq!(Suite::Types.play(439_688, None, false).1.violations, []);
+}
+
 /// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
 #[test]
 fn oracle_finds_the_faults_of_the_old_forms() {
