@@ -461,7 +461,7 @@ pub struct View {
     pub expired_keys: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
-    /// How many elements both this node and a peer have popped.
+    /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
 }
 
