@@ -78,9 +78,21 @@ fn shape(reply: &Value) -> Value {
     }
 }
 
+/// Redis keeps a score of -0 only in a sorted set that has outgrown its compact encoding.
+fn without_negative_zero(reply: &Value) -> Value {
+    match reply {
+        Value::Array(items) => items.iter().map(without_negative_zero).collect(),
+        Value::String(text) if text == "-0" || text == ",-0" => text.replace('-', "").into(),
+        other => other.clone(),
+    }
+}
+
 /// Removes from a reply what Redis does not promise.
 fn normalized(command: &str, reply: &Value) -> Value {
-    match &*name_of(command) {
+    let name = name_of(command);
+    let reply =
+        &if name.trim_start_matches('b').starts_with('z') { without_negative_zero(reply) } else { reply.clone() };
+    match &*name {
         _ if is_error(reply) || reply == "+QUEUED" => reply.clone(),
         "spop" if command.contains("urn") => shape(reply),
         "keys" | "hkeys" | "hvals" | "smembers" | "sinter" | "sunion" | "sdiff" | "spop" => {

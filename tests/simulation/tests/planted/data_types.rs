@@ -92,7 +92,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     // Pops.
     one("draft-returns-to-popped-elements", &[at(DRAFT, "«!self.elements.contains_key(&element.address)»", "true")]),
     one("draft-skips-to-the-other-end", &[at(DRAFT, "usize::from(«range.is_reverse»)", "!range.is_reverse")]),
-    one("overlay-keeps-an-old-end", &[at(OVERLAY, "«range.is_before(name, first)»", "false")]),
+    one("overlay-keeps-an-old-end", &[at(OVERLAY, "«!self.range.is_before(&self.through, name)»", "false")]),
     one("double-pop-not-counted", &[at(DOUBLE_POPS, "self.count += «doubles as u64»", "0")]),
     one("every-pop-of-a-peer-is-double", &[at(DOUBLE_POPS, "«record.get(*dot).is_none()»", "true")]),
     one(
