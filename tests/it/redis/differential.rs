@@ -143,7 +143,8 @@ fn compare(clients: &mut [Client; 2], commands: &[String], is_inline: bool) -> R
         if theirs == "+QUEUED" {
             queued.push(command);
         } else if !is_error(&theirs) {
-            succeeded.push(name_of(command));
+            let inside = pairs.iter().filter(|(_, (_, theirs))| !is_error(theirs)).map(|(command, _)| *command);
+            succeeded.extend(inside.chain([command]).map(|command| name_of(command)));
         }
     }
     Ok(succeeded)
