@@ -70,7 +70,8 @@ services:
     logging: *logging
 
   # CAUSEWAY_PEER_LISTEN is a host name: the node accepts peers only at that name's address, so clients
-  # on `edge` can't reach the replication endpoints.
+  # on `edge` can't reach the replication endpoints. CAUSEWAY_REDIS_ADVERTISE is the address that Sentinel clients get
+  # (docs/failover.md); these are for clients on the host.
   node0:
     <<: *node
     container_name: node0
@@ -80,6 +81,7 @@ services:
       <<: *environment
       CAUSEWAY_NODE_ID: "0"
       CAUSEWAY_PEER_LISTEN: node0.replication:7000
+      CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6390
       OTEL_SERVICE_NAME: node0
 
   node1:
@@ -91,6 +93,7 @@ services:
       <<: *environment
       CAUSEWAY_NODE_ID: "1"
       CAUSEWAY_PEER_LISTEN: node1.replication:7000
+      CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6391
       OTEL_SERVICE_NAME: node1
 
   node2:
@@ -102,6 +105,7 @@ services:
       <<: *environment
       CAUSEWAY_NODE_ID: "2"
       CAUSEWAY_PEER_LISTEN: node2.replication:7000
+      CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6392
       OTEL_SERVICE_NAME: node2
 
   # The nodes don't depend on Jaeger.

@@ -240,7 +240,12 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
     };
-    node::start(options, Arc::new(storage), recovered, observer).map_err(system("can't start the node's threads"))
+    let running = node::start(options, Arc::new(storage), recovered, observer);
+    let running = running.map_err(system("can't start the node's threads"))?;
+    if let Some((host, port)) = config.redis_advertise.clone() {
+        running.handle.advertise(node::ClientAddress { host, port });
+    }
+    Ok(running)
 }
 
 /// Returns an absolute path: its meaning does not depend on the working directory.

@@ -120,6 +120,7 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
         node.set_event_flags(config.event_flags, |_| true);
         tokio::spawn(node.clone().keep_announcing_expired());
         let server = RedisServer::new(node.clone(), redis, &options);
+        tokio::spawn(server.clone().keep_announcing());
         // Connections wait for the count, so that their first `INFO` has it.
         let serving = listen::serve_protocol(listener, server, options, shutdown());
         servers.push(tokio::spawn(node.clone().start_counting_keys().then(|()| serving)));

@@ -62,6 +62,11 @@ pub const SETTINGS: &[Setting] = &[
     setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
     setting("redis_listen", None, "Address and port for clients of the Redis protocol [default: none]"),
     setting(
+        "redis_advertise",
+        None,
+        "HOST:PORT by which clients reach the Redis port; turns on the Sentinel name primary",
+    ),
+    setting(
         "redis_notify_keyspace_events",
         None,
         "Keyspace notifications, as Redis's flags, such as KEA [default: none]",

@@ -48,6 +48,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The address at which this node speaks the Redis protocol, if it does.
     pub redis_listen: Option<SocketAddr>,
+    /// The host and the port by which clients reach it.
+    pub redis_advertise: Option<(String, u16)>,
     /// The keyspace notifications at the start.
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
@@ -179,7 +181,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::cluster);
     let listen = take_listen(values);
-    let redis_listen = values.optional_text("redis_listen", parse::address).flatten();
+    let (redis_listen, redis_advertise) = take_redis_addresses(values);
     let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
@@ -208,6 +210,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
+        redis_advertise,
         event_flags: values
             .optional_text("redis_notify_keyspace_events", parse::event_flags)
             .flatten()
@@ -248,6 +251,14 @@ pub fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), 
 fn take_listen(values: &mut MergedValues) -> Option<SocketAddr> {
     let parse = if values.has_arguments { parse::port_argument } else { parse::address };
     values.text("listen", parse)
+}
+
+fn take_redis_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
+    let listen = values.optional_text("redis_listen", parse::address);
+    match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
+        (Some(None), Some(_)) => (None, values.invalid("redis_advertise", "that CAUSEWAY_REDIS_LISTEN is set too")),
+        (listen, advertise) => (listen.flatten(), advertise),
+    }
 }
 
 fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {

@@ -47,14 +47,26 @@ pub(super) fn peer_listen(text: &str) -> ParseResult<PeerListen> {
     if let Ok(address) = text.parse() {
         return Ok(PeerListen::Address { address, subnet: None });
     }
-    let name = || {
-        let (host, port) = text.rsplit_once(':')?;
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-        // A host of only digits and dots is a mistyped address.
-        let named = host.bytes().all(plain) && host.bytes().any(|byte| byte.is_ascii_alphabetic());
-        Some(PeerListen::Name { host: host.to_owned(), port: port_number(port)? }).filter(|_| named)
-    };
-    name().ok_or_else(|| "ADDRESS:PORT or NAME:PORT, such as 0.0.0.0:7000 or node0.replication:7000".to_owned())
+    let name = name_and_port(text).map(|(host, port)| PeerListen::Name { host, port });
+    name.ok_or_else(|| "ADDRESS:PORT or NAME:PORT, such as 0.0.0.0:7000 or node0.replication:7000".to_owned())
+}
+
+/// Parses a host and a port that clients can connect to.
+pub(super) fn client_address(text: &str) -> ParseResult<(String, u16)> {
+    let address =
+        text.parse::<SocketAddr>().ok().filter(|address| !address.ip().is_unspecified() && address.port() != 0);
+    let parts = address.map(|address| (address.ip().to_string(), address.port())).or_else(|| name_and_port(text));
+    parts.ok_or_else(|| {
+        "NAME:PORT or ADDRESS:PORT as clients use it, such as node0.example:6379; not 0.0.0.0".to_owned()
+    })
+}
+
+fn name_and_port(text: &str) -> Option<(String, u16)> {
+    let (host, port) = text.rsplit_once(':')?;
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    // A host of only digits and dots is a mistyped address.
+    let named = host.bytes().all(plain) && host.bytes().any(|byte| byte.is_ascii_alphabetic());
+    Some((host.to_owned(), port_number(port)?)).filter(|_| named)
 }
 
 /// Parses a port that clients can connect to, so not 0.

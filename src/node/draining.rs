@@ -94,6 +94,7 @@ impl NodeHandle {
         gate.closed.store(draining, Ordering::SeqCst);
         let since = began.take().map_or_else(wall_now, |before| before.since);
         *began = draining.then_some(DrainStart { since, all: None });
+        self.choose_roles(|_| {});
     }
 
     pub fn is_draining(&self) -> bool {

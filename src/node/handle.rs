@@ -1,5 +1,5 @@
 //! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
-//! `messages`, `keyspace_events`, `transaction` and `state_transfer` add the methods for their subjects.
+//! `messages`, `keyspace_events`, `roles`, `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
+use super::roles::Roles;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::versions::OlderPeer;
 use super::waiters::KeyWaiters;
@@ -56,6 +57,7 @@ pub(super) struct HandleShared {
     pub(super) gate: Arc<WriteGate>,
     pub(super) history: Arc<History>,
     pub(super) peers: PeerReports,
+    pub(super) roles: Roles,
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) sink: SinkSlot,

@@ -15,6 +15,8 @@ pub enum ServiceState {
 }
 
 impl ServiceState {
+    pub const ALL: [Self; 4] = [Self::Serving, Self::CatchingUp, Self::Draining, Self::ReadOnly];
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",

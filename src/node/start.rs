@@ -20,8 +20,8 @@ use super::messages::SinkSlot;
 use super::observer::Observer;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
-use super::state_transfer::TransferReceiver;
-use super::state_transfer::Transfers;
+use super::roles::Roles;
+use super::state_transfer::{TransferReceiver, Transfers};
 use super::trimming::Trimming;
 use super::versions::PeerVersions;
 use super::wall_now;
@@ -79,7 +79,6 @@ pub fn start(
     let (request_senders, report_requests) =
         replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
     let history = Arc::new(History::behind(recovered.checkpoint.position));
-    let peers = PeerReports::new(request_senders);
     let (order_senders, orders): (_, Vec<_>) = replica_options.peers.iter().map(|_| mpsc::channel(1)).unzip();
     let mut replica = Replica::new(replica_options, seed, recovered);
     let epoch = Instant::now();
@@ -116,6 +115,7 @@ pub fn start(
     let (catch_up, waiters) = (owner.catch_up.subscribe(), owner.waiters.clone());
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let shared = HandleShared {
+        roles: Roles::new(members.own, orders.len()),
         members,
         commands,
         view,
@@ -128,7 +128,7 @@ pub fn start(
         history,
         transfers,
         transfer_receiver,
-        peers,
+        peers: PeerReports::new(request_senders),
         sink,
         events,
         waiters,

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use tokio::sync::Notify;
+
 use super::call::ClientSession;
 use crate::listen::Endpoints;
 
@@ -19,6 +21,8 @@ pub(super) struct ClientEntry {
     pub(super) id: u64,
     pub(super) endpoints: Endpoints,
     pub(super) opened: Instant,
+    /// Makes the connection close, as at a stop of the node.
+    pub(super) dismissal: Notify,
     activity: Mutex<ClientActivity>,
 }
 
@@ -62,7 +66,8 @@ impl ClientRegistry {
         let (session, buffers) = Default::default();
         let activity =
             ClientActivity { session, command: None, active: opened, is_blocked: false, queued: None, buffers };
-        let entry = Arc::new(ClientEntry { id, endpoints, opened, activity: Mutex::new(activity) });
+        let entry =
+            Arc::new(ClientEntry { id, endpoints, opened, dismissal: Notify::new(), activity: Mutex::new(activity) });
         lock(&self.open).insert(id, entry.clone());
         Registration { registry: self, entry }
     }
@@ -79,6 +84,17 @@ impl ClientRegistry {
     /// Returns the open connections, oldest first.
     pub(super) fn all(&self) -> Vec<Arc<ClientEntry>> {
         lock(&self.open).values().cloned().collect()
+    }
+
+    /// Closes the connections, and returns their number. Mere subscribers stay, because messages reach every node.
+    pub(super) fn dismiss(&self) -> usize {
+        let mut clients = self.all();
+        clients.retain(|client| {
+            let session = &client.activity().session;
+            !session.is_subscribed() || session.last_write.is_some()
+        });
+        clients.iter().for_each(|client| client.dismissal.notify_one());
+        clients.len()
     }
 }
 

@@ -4,6 +4,7 @@
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
 //! transaction of the node, and becomes one op. Messages travel in ops, too, and reach subscribers through [`pubsub`].
+//! The port also answers as a Redis Sentinel ([`sentinel`]).
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
@@ -28,6 +29,7 @@ mod pubsub;
 mod repeats;
 mod reply;
 pub mod scripts;
+mod sentinel;
 mod socket;
 mod stats;
 mod telemetry;
@@ -131,6 +133,11 @@ impl RedisServer {
             started: Instant::now(),
         }))
     }
+
+    /// Tells Sentinel clients of each change, until the node has ended.
+    pub async fn keep_announcing(self) {
+        sentinel::keep_announcing(self.0).await;
+    }
 }
 
 impl WireProtocol for RedisServer {
@@ -151,6 +158,13 @@ impl WireProtocol for RedisServer {
         closing: impl Future<Output = ()> + Send,
     ) {
         let registration = self.0.clients.register(endpoints);
+        let closing = async {
+            tokio::select! {
+                biased;
+                () = closing => {}
+                () = registration.entry.dismissal.notified() => {}
+            }
+        };
         // An error means that the client is gone or too slow. A log line for each would flood the log.
         let _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing).await;
     }

@@ -1,8 +1,9 @@
 //! Peers: how ops get from node to node, over HTTP/1.1.
 //!
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
-//! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer, and
-//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report. If the cluster has a secret, calls are
+//! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
+//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report, and
+//! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
 //! signed ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
 //! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at
 //! a time, and reports how each went. docs/internals/protocol.md describes the messages.
@@ -19,6 +20,7 @@ mod failure;
 mod receiver;
 mod reports;
 mod resolver;
+mod roles;
 mod sender;
 mod state_transfer;
 #[cfg(test)]
@@ -54,6 +56,9 @@ pub const TRANSFER_CALL: &str = "/replication/v1/state";
 
 /// The path of the call that asks for a node report.
 pub const REPORT_CALL: &str = "/replication/v1/facts";
+
+/// The path of the call that asks for a role report.
+pub const ROLE_CALL: &str = "/replication/v1/role";
 
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
@@ -100,7 +105,8 @@ impl Default for SenderOptions {
 
 /// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
 /// `report_requests` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender
-/// ends when its node does; dropping the set ends all at once.
+/// ends when its node does; dropping the set ends all at once. If the node has [an address for clients](NodeHandle::advertise),
+/// it also asks each peer for its role.
 pub fn spawn(
     urls: Vec<String>,
     orders: Vec<mpsc::Receiver<SendOrder>>,
@@ -117,8 +123,11 @@ pub fn spawn(
         senders.spawn(reports::ask(url.clone(), report_requests, calls(), connector.clone()));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
-        let transport = Transport::new(&url, &options, calls(), connector.clone());
-        let sender = Sender::new(LinkId(index), url, transport, handle.clone(), observer.clone(), &options);
+        let transport = || Transport::new(&url, &options, calls(), connector.clone());
+        if handle.role_report().address.is_some() {
+            senders.spawn(roles::keep_asking(LinkId(index), transport(), handle.clone()));
+        }
+        let sender = Sender::new(LinkId(index), url.clone(), transport(), handle.clone(), observer.clone(), &options);
         senders.spawn(sender.run(orders));
     }
     senders

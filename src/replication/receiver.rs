@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
 use super::versions::VersionRefusals;
-use super::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use super::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 use crate::format::state_transfer;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
@@ -67,8 +67,9 @@ pub struct EndpointOptions {
 pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
     let room = Arc::new(Semaphore::new(MAX_ALL_BYTES / ROOM_UNIT_BYTES));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
+    let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(report);
+    let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(report).merge(role);
     let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))

@@ -114,6 +114,14 @@ pub(super) async fn answer(State(ReportEndpoint { node, room }): State<ReportEnd
 }
 
 async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusCode, String)> {
+    let about = read_request(&node, request).await?.about;
+    let report = tokio::task::spawn_blocking(move || node.inspector().report(about)).await;
+    let failed = |why: String| (StatusCode::INTERNAL_SERVER_ERROR, why);
+    report.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+}
+
+/// Reads a request for a report, and checks that a member has sent it to this node.
+pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<ReportRequest, (StatusCode, String)> {
     let bad = |why: String| (StatusCode::BAD_REQUEST, why);
     if request.headers().get(CONTENT_TYPE).is_none_or(|found| found != message::CONTENT_TYPE) {
         let expected = format!("expected content of type {}", message::CONTENT_TYPE);
@@ -134,7 +142,5 @@ async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusC
     if request.to.is_some_and(|to| NodeId(to) != own) {
         return Err((StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own }.to_string()));
     }
-    let report = tokio::task::spawn_blocking(move || node.inspector().report(request.about)).await;
-    let failed = |why: String| (StatusCode::INTERNAL_SERVER_ERROR, why);
-    report.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+    Ok(request)
 }

@@ -1,4 +1,4 @@
-//! Sends pushes and chunks of states to one peer, and returns the answer or why there is none.
+//! Sends pushes, chunks of states or requests for roles to one peer, and returns the answer or why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use super::calls::PeerCalls;
 use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
-use super::{CALL, SenderOptions, TRANSFER_CALL};
+use super::{CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use crate::format::role::{self, RoleReport};
 use crate::format::state_transfer::{self, ChunkAnswer};
 use crate::format::{FormatError, message};
 use crate::replica::PushAnswer;
@@ -60,6 +61,10 @@ impl Transport {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
         }
+    }
+
+    pub(super) async fn role(&mut self, request: Vec<u8>, patience: Duration) -> Result<RoleReport, PushFailure> {
+        self.exchange(ROLE_CALL, request.into(), patience, role::decode).await
     }
 
     /// `patience`: how long the exchange may make no progress.

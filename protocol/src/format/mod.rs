@@ -20,6 +20,7 @@ pub mod identity;
 pub mod message;
 pub mod op;
 pub mod report;
+pub mod role;
 pub mod siblings;
 pub mod state_transfer;
 #[cfg(test)]

@@ -17,6 +17,19 @@ fn redis_port_is_off_without_a_valid_address() {
 }
 
 #[test]
+fn advertised_address_is_one_that_clients_can_use() {
+    const NAME: &str = "CAUSEWAY_REDIS_ADVERTISE";
+    let with = |value| node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6380"), (NAME, value)]);
+    for (value, host) in [("node0.example:1", "node0.example"), ("10.0.0.1:1", "10.0.0.1"), ("[::1]:1", "::1")] {
+        assert_eq!(load(&with(value)).unwrap().redis_advertise, Some((host.to_owned(), 1)));
+    }
+    let wrong = ["node0", "0.0.0.0:6379", "[::]:6379", "10.0.0.1:0", "redis://node0:6379", "a b:1"].map(with);
+    for sources in wrong.into_iter().chain([node0(&[(NAME, "node0:6379")])]) {
+        assert!(matches!(&problems(&sources)[..], [problem] if problem.contains(NAME)), "{:?}", problems(&sources));
+    }
+}
+
+#[test]
 fn an_unprotected_port_is_only_for_this_machine() {
     const OPEN: (&str, &str) = ("CAUSEWAY_REDIS_LISTEN", "0.0.0.0:6380");
     let found = problems(&node0(&[OPEN]));

@@ -9,7 +9,7 @@ use std::time::Instant;
 use super::scrape::Scrape;
 use super::{MetricsOptions, seconds_since};
 use crate::causality::WallMs;
-use crate::node::{Inspector, NodeHandle, NodeStatus, TransferProgress, TransferTotals, wall_now};
+use crate::node::{Inspector, NodeHandle, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
 use crate::replica::{LinkView, OpRange, View};
 use crate::storage::Damage;
 
@@ -53,6 +53,11 @@ impl NodeCollector {
         for (of, ids) in [("self", own), ("others", view.duplicate_ids.len() - own)] {
             scrape.gauge("causeway_twins", "Duplicate node ids that this node knows of.", &[("of", of)], ids as f64);
         }
+        let present = self.node.service_state();
+        for state in ServiceState::ALL {
+            let (labels, value) = ([("state", state.name())], (state == present).into());
+            scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
+        }
         let incarnations = view.incarnations().into_values().max().unwrap_or(0) as f64;
         let ahead = seconds_since(wall_now(), WallMs(self.newest_timestamp.load(Ordering::Relaxed)));
         let unknown = view.unknown_members.len() as f64;
@@ -60,6 +65,11 @@ impl NodeCollector {
         gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
+        gauge(
+            "causeway_primary",
+            "1 while this node is the primary for Sentinel clients.",
+            self.node.is_primary().into(),
+        );
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }

@@ -18,6 +18,7 @@ mod random;
 mod replication;
 mod scans;
 mod scripting;
+mod sentinel;
 mod server;
 mod session;
 mod sets;

@@ -7,11 +7,15 @@ use crate::redis::error::{Result, error};
 use crate::redis::glob::Glob;
 use crate::redis::pubsub::Topic;
 use crate::redis::reply::{OK, Reply};
+use crate::redis::sentinel;
 use crate::types::Message;
 
 pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
     let message = Message { channel: call.bytes()?.into(), payload: call.bytes()?.into(), is_sharded };
     call.check_covered(text_of(&message.channel), "the channel")?;
+    if sentinel::is_channel(&message.channel) {
+        return Err(error("this channel is reserved for the node's Sentinel events"));
+    }
     let deliveries = call.server.broker.registry().deliveries_of(&message);
     call.keys.publish(message)?;
     Ok(deliveries.into())
@@ -19,12 +23,13 @@ pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
 
 pub(super) fn subscribe(call: &mut Call) -> Result<Reply> {
     unsubscribe(call)?;
-    call.args.clone().try_for_each(|channel| call.check_covered(text_of(channel), "the channel")).map(|()| OK)
+    let mut channels = call.args.clone().filter(|channel| !sentinel::is_channel(channel));
+    channels.try_for_each(|channel| call.check_covered(text_of(channel), "the channel")).map(|()| OK)
 }
 
 pub(super) fn psubscribe(call: &mut Call) -> Result<Reply> {
     unsubscribe(call)?;
-    for pattern in call.args.clone() {
+    for pattern in call.args.clone().filter(|pattern| !sentinel::is_pattern(pattern)) {
         call.check_covered(text_of(&Glob::new(pattern)?.prefix()), "all channels with the prefix")?;
     }
     Ok(OK)

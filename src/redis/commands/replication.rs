@@ -4,7 +4,7 @@
 //! because load balancers look for `role:master`. Libraries that were given the node's address ignore the role, so their
 //! reads go on. `loading:1` would lock them out: ioredis sends no command until it ends.
 //!
-//! Peers are not listed as replicas. Lettuce would connect to them, and a node does not know their Redis ports.
+//! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 
 use crate::node::{NodeHandle, ServiceState};
 use crate::redis::call::Call;

@@ -13,7 +13,9 @@ pub(in crate::redis) const REDIS_VERSION: &str = "7.0.0";
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     let (usage, name) = (find(call.name.as_bytes()).map_or("", |spec| spec.usage), shown(subcommand));
     if !name.is_empty()
-        && usage.split(|letter: char| !letter.is_uppercase()).any(|known| known.eq_ignore_ascii_case(&name))
+        && usage
+            .split(|letter: char| !letter.is_uppercase() && letter != '-')
+            .any(|known| known.eq_ignore_ascii_case(&name))
     {
         return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
     }

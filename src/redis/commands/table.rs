@@ -15,7 +15,7 @@ use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::sorted_sets::RangeBy;
 use super::{
     CommandSpec, client, combinations, command, config, counters, elements, expiry, hashes, info, keys, lists, ordered,
-    pubsub, random, replication, scans, scripting, server, session, sets, sorted_sets, strings, transactions,
+    pubsub, random, replication, scans, scripting, sentinel, server, session, sets, sorted_sets, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::End::{First, Last};
@@ -308,5 +308,8 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Server, "readonly", 1, Keyless, server::readonly, "", "Tells tools that this is no Redis Cluster"),
     command(Server, "role", 1, Keyless, replication::role, "", "Returns master if the node is serving, else slave")
         .with(&[NotInScripts]),
+    command(Server, "sentinel", -2, Keyless, sentinel::sentinel,
+        "GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
+        "Finds the node for the name nearest or primary").with(&[NotInScripts]),
     command(Server, "time", 1, Keyless, server::time, "", "Returns cluster time"),
 ];

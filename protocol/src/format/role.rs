@@ -1,0 +1,65 @@
+//! Role reports, with which nodes choose the primary for Sentinel clients. Their request is a
+//! [`ReportRequest`](super::report::ReportRequest). Replication does not depend on them.
+
+use minicbor::{Decode, Encode};
+
+use super::{FormatError, dto};
+
+const REPORT: &str = "role report";
+const VERSION: u8 = 1;
+
+/// What a node says about itself and the primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct RoleReport {
+    #[n(0)]
+    pub node: u32,
+    /// `None` if none is configured. Such a node is never the primary.
+    #[n(1)]
+    pub address: Option<ClientAddress>,
+    /// Whether the node accepts writes and has caught up.
+    #[n(2)]
+    pub is_serving: bool,
+    /// The node that it names as the primary. Its own id is a claim to the role.
+    #[n(3)]
+    pub primary: Option<u32>,
+    /// The number of its claim, or else the highest number that it has seen.
+    #[n(4)]
+    pub term: u64,
+    /// How many peers name this node as the primary.
+    #[n(5)]
+    pub followers: u32,
+    #[n(6)]
+    pub demand: SentinelDemand,
+}
+
+/// Where clients reach a node's Redis port.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ClientAddress {
+    /// A name or an IP address, without brackets.
+    #[n(0)]
+    pub host: String,
+    #[n(1)]
+    pub port: u16,
+}
+
+/// The Sentinel names that clients have asked for, at any node. Each level includes the ones before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(index_only)]
+pub enum SentinelDemand {
+    #[default]
+    #[n(0)]
+    None,
+    #[n(1)]
+    Nearest,
+    #[n(2)]
+    Primary,
+}
+
+pub fn encode(report: &RoleReport) -> Vec<u8> {
+    dto::seal(VERSION, report)
+}
+
+pub fn decode(bytes: &[u8]) -> Result<RoleReport, FormatError> {
+    dto::open(REPORT, VERSION, bytes)
+}

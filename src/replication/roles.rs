@@ -1,0 +1,44 @@
+//! Role reports between peers. They have a connection of their own and don't wait for the disk, so load does not move
+//! the primary.
+
+use std::time::{Duration, Instant};
+
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use tokio::time::sleep;
+
+use super::reports::read_request;
+use super::transport::Transport;
+use crate::format::report::{self, ReportRequest};
+use crate::format::{message, role};
+use crate::node::NodeHandle;
+use crate::replica::LinkId;
+
+const PAUSE: Duration = Duration::from_millis(250);
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
+/// may come from a stale connection.
+pub(super) async fn keep_asking(link: LinkId, mut transport: Transport, node: NodeHandle) {
+    let (cluster, from) = (node.members().cluster.to_string(), Some(node.members().own.0));
+    let mut has_failed = false;
+    loop {
+        let (to, began) = (node.view().links[link.0].node.map(|node| node.0), Instant::now());
+        let request = report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from });
+        let answer = transport.role(request, PATIENCE).await.ok();
+        if !std::mem::replace(&mut has_failed, answer.is_none()) && has_failed {
+            continue;
+        }
+        node.heard_role(link, answer.map(|report| (report, began.elapsed())));
+        tokio::select! {
+            () = node.ended() => return,
+            () = sleep(PAUSE) => {}
+        }
+    }
+}
+
+pub(super) async fn answer(State(node): State<NodeHandle>, request: Request) -> Response {
+    let report = read_request(&node, request).await.map(|_| role::encode(&node.role_report()));
+    report.map(|report| ([(CONTENT_TYPE, message::CONTENT_TYPE)], report)).into_response()
+}
