@@ -1,7 +1,7 @@
 //! The command line, and the commands that are clients of nodes.
 //!
 //! The arguments of a node are passed on unparsed: `config` checks them together with the other settings, so that it
-//! reports all problems at once. [`run`] executes commands over HTTP, like any other client. Only results go to
+//! reports all problems at once. [`run`] executes commands as any other client would. Only results go to
 //! standard output. An error is one sentence on standard error and an exit code (`docs/cli.md`). This module must
 //! not import the node or its servers.
 
@@ -9,6 +9,7 @@ mod add;
 mod backup;
 mod client;
 mod completions;
+mod copy;
 mod delete;
 mod drain;
 mod failure;
@@ -179,6 +180,14 @@ pub enum CliCommand {
                       empty, 3 a file can't be read or written. Start a node on the directory only after 0"
     )]
     Restore(backup::RestoreArgs),
+    /// Copies all keys from one Redis URL to another, with their expiries and databases
+    ///
+    /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
+    /// repeated. It prints a line for each key that it leaves out.
+    #[command(
+        after_help = "Exit codes: 0 copied, 1 something was left out, 2 wrong command line, 3 no answer or a refusal"
+    )]
+    Copy(copy::CopyArgs),
     /// Makes a token for a client
     ///
     /// Prints the token, which can't be shown again, and the line for the file that CAUSEWAY_TOKENS_FILE names. This
@@ -235,6 +244,7 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), Comman
         CliCommand::Verify(verify) => verify::run(verify, own).await,
         CliCommand::Backup(backup) => backup::run(backup, own).await,
         CliCommand::Restore(restore) => backup::restore(restore),
+        CliCommand::Copy(copy) => copy::run(copy).await,
         CliCommand::Token(token) => token::run(token),
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
@@ -307,8 +317,8 @@ Exit codes of a node:
 Exit codes of commands:
   0  done
   1  done, and the answer is no: no such key (get, touch), too few acknowledgements in time (writes), the nodes differ
-     (verify) or disagree (members), the others lack something (drain), the file is damaged (backup, restore), not
-     ready (healthcheck)
+     (verify) or disagree (members), the others lack something (drain), the file is damaged (backup, restore),
+     something was left out (copy), not ready (healthcheck)
   2  the command line or the configuration is wrong
   3  could not be done: no answer, or the node refused",
     );

@@ -78,11 +78,11 @@ impl EnvironmentNode {
     }
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, CommandError> {
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     fs::read(path).map_err(CommandError::file(path))
 }
 
-fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
+pub(super) fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
     CommandError::Usage(format!("{} {why}", path.display()))
 }
 

@@ -8,7 +8,7 @@ use prometheus::Registry;
 use tokio::task::JoinSet;
 
 use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
-use crate::security::tls::{ActiveTls, CertifiedIdentity, InvalidTlsFile, TlsMaterial, TrustedAuthorities};
+use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
 const MAX_PEM_BYTES: u64 = 1 << 20;
@@ -46,11 +46,9 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedIdentity, Ve
         (certificate_pem, key_pem) => return Err(certificate_pem.err().into_iter().chain(key_pem.err()).collect()),
     };
     CertifiedIdentity::parse(&certificate_pem, &key_pem).map_err(|wrong| {
-        let invalid = wrong.into_iter().map(|why| match why {
-            InvalidTlsFile::NoCertificate | InvalidTlsFile::BadCertificate(_) => {
-                InvalidFile::new(Role::Certificate, certificate, why)
-            }
-            _ => InvalidFile::new(Role::Key, key, why),
+        let invalid = wrong.into_iter().map(|why| match why.is_of_key() {
+            true => InvalidFile::new(Role::Key, key, why),
+            false => InvalidFile::new(Role::Certificate, certificate, why),
         });
         invalid.collect()
     })

@@ -38,6 +38,13 @@ pub enum InvalidTlsFile {
     OtherKey,
 }
 
+impl InvalidTlsFile {
+    /// Whether the error is about the file with the key, not about one with certificates.
+    pub fn is_of_key(&self) -> bool {
+        !matches!(self, Self::NoCertificate | Self::BadCertificate(_))
+    }
+}
+
 /// A node's certificate with its intermediates, and its key.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CertifiedIdentity {
@@ -98,6 +105,13 @@ impl TrustedAuthorities {
             })?;
         }
         Ok(Self { certificates, roots: roots.into() })
+    }
+
+    /// Returns the usable authorities of this machine, or those that `SSL_CERT_FILE` names. There may be none.
+    pub fn of_system() -> Self {
+        let (certificates, mut roots) = (rustls_native_certs::load_native_certs().certs, RootCertStore::empty());
+        roots.add_parsable_certificates(certificates.clone());
+        Self { certificates, roots: roots.into() }
     }
 }
 

@@ -30,7 +30,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("usage", &[]),
     ("config", &["causality", "types", "security", "text", "observability"]),
-    ("cli", &["backup", "security"]),
+    ("cli", &["backup", "security", "text"]),
 ];
 
 /// Code that is allowed only in tests.

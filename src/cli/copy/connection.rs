@@ -1,0 +1,239 @@
+//! A client of RESP2 that sends pipelines. Libraries hold each reply in memory, whatever its size; this one skips what
+//! exceeds a budget.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::address::ServerAddress;
+use crate::cli::failure::CommandError;
+use crate::cli::nodes::{read_file, unusable};
+use crate::cli::output::shown_bytes;
+use crate::security::tls::{self, CertifiedIdentity, ServerTrust, TrustedAuthorities};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The usual budget for the replies of a pipeline.
+pub(super) const REPLY_BYTES: usize = 16 << 20;
+/// The memory of a string in a reply, without its bytes.
+const ITEM_BYTES: usize = 48;
+const MAX_LINE_BYTES: u64 = 64 << 10;
+
+/// After these errors, no other key would fare better.
+const FATAL_CODES: [&str; 9] =
+    ["ASK", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "OOM", "READONLY"];
+
+/// The strings and numbers of a reply in their order, without its nulls and its nesting. Or its first error.
+pub(super) type Reply = Result<Vec<Vec<u8>>, String>;
+
+/// An encoded pipeline.
+#[derive(Default)]
+pub(super) struct Commands {
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl Commands {
+    pub(super) fn of(words: &[&[u8]]) -> Self {
+        let mut commands = Self::default();
+        commands.push(words);
+        commands
+    }
+
+    pub(super) fn push(&mut self, words: &[&[u8]]) {
+        self.length(b'*', words.len());
+        for word in words {
+            self.length(b'$', word.len());
+            self.bytes.extend_from_slice(word);
+            self.bytes.extend_from_slice(b"\r\n");
+        }
+        self.count += 1;
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    fn length(&mut self, kind: u8, length: usize) {
+        self.bytes.push(kind);
+        self.bytes.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+        self.bytes.extend_from_slice(b"\r\n");
+    }
+}
+
+pub(super) struct RedisClient {
+    /// The server's host and port, for messages.
+    name: String,
+    reader: BufReader<Box<dyn AsyncRead + Unpin>>,
+    writer: Box<dyn AsyncWrite + Unpin>,
+    /// The size of the replies of the last pipeline, including the skipped ones.
+    pub(super) reply_bytes: usize,
+}
+
+impl RedisClient {
+    pub(super) async fn connect(
+        address: &ServerAddress,
+        ca_file: Option<&Path>,
+        identity: Option<&CertifiedIdentity>,
+    ) -> Result<Self, CommandError> {
+        let tls = address.is_tls.then(|| tls_connector(ca_file, identity)).transpose()?;
+        let greeted = async {
+            let mut client = Self::open(address, tls).await.map_err(|error| failed(address, error))?;
+            let auth = std::iter::once(&b"AUTH"[..]).chain(address.credentials.iter().map(Vec::as_slice));
+            client.require(&if address.credentials.is_empty() { vec![&b"PING"[..]] } else { auth.collect() }).await?;
+            Ok(client)
+        };
+        let silent = |_| Err(failed(address, format_args!("no answer within {CONNECT_TIMEOUT:?}")));
+        timeout(CONNECT_TIMEOUT, greeted).await.unwrap_or_else(silent)
+    }
+
+    async fn open(address: &ServerAddress, tls: Option<TlsConnector>) -> io::Result<Self> {
+        let stream = TcpStream::connect((&*address.host, address.port)).await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = tls else { return Ok(Self::over(address, stream)) };
+        let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
+        let hint = "does the port speak TLS, and does --from-ca-file or --to-ca-file name its authority?";
+        let stream = tls.connect(name, stream).await.map_err(|error| io::Error::other(format!("{error}; {hint}")))?;
+        Ok(Self::over(address, stream))
+    }
+
+    fn over(address: &ServerAddress, stream: impl AsyncRead + AsyncWrite + 'static) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
+        let reader = BufReader::with_capacity(64 << 10, Box::new(reader) as Box<dyn AsyncRead + Unpin>);
+        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0 }
+    }
+
+    /// Sends one command that must succeed.
+    pub(super) async fn require(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, CommandError> {
+        let reply = self.call(Commands::of(words)).await?.remove(0);
+        reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
+    }
+
+    /// Returns one reply for each command.
+    pub(super) async fn call(&mut self, commands: Commands) -> Result<Vec<Reply>, CommandError> {
+        self.call_within(commands, REPLY_BYTES).await
+    }
+
+    /// Like [`Self::call`]. A reply that would bring the memory of all over `budget` is skipped, and becomes an error.
+    pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CommandError> {
+        let Self { name, reader, writer, reply_bytes } = self;
+        // A server may stop reading until its replies are read, so both happen at once.
+        let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
+        let receive = async {
+            let (mut replies, mut room) = (Vec::with_capacity(commands.count), budget);
+            *reply_bytes = 0;
+            for _ in 0..commands.count {
+                let (reply, bytes) = read_reply(reader, room).await?;
+                room -= if reply.is_ok() { bytes } else { 0 };
+                *reply_bytes += bytes;
+                replies.push(reply);
+            }
+            Ok(replies)
+        };
+        let replies = match timeout(PIPELINE_TIMEOUT, async { tokio::try_join!(send, receive) }).await {
+            Ok(exchanged) => exchanged.map_err(|error| failed(&name, error))?.1,
+            Err(_) => return Err(failed(name, format_args!("no answer within {PIPELINE_TIMEOUT:?}"))),
+        };
+        let is_fatal = |why: &&String| why.split(' ').next().is_some_and(|code| FATAL_CODES.contains(&code));
+        match replies.iter().filter_map(|reply| reply.as_ref().err()).find(is_fatal) {
+            Some(why) => Err(failed(name, why)),
+            None => Ok(replies),
+        }
+    }
+}
+
+fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CommandError {
+    CommandError::Failed(format!("{server}: {why}"))
+}
+
+fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CommandError> {
+    let authorities = match ca_file {
+        Some(path) => TrustedAuthorities::parse(&read_file(path)?).map_err(|why| unusable(path, &why))?,
+        None => TrustedAuthorities::of_system(),
+    };
+    let config = tls::calls(ServerTrust::Authorities(Some(&authorities)), identity);
+    let mut config = config.map_err(|error| failed("can't set up TLS", error))?;
+    config.alpn_protocols.clear();
+    Ok(Arc::new(config).into())
+}
+
+/// Returns a reply and its size in memory. A reply of more than `room` is skipped.
+async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(Reply, usize)> {
+    let closed = || io::Error::other("the server closed the connection; if its port speaks TLS, use rediss://");
+    let foreign = || io::Error::other("the server does not speak the Redis protocol; with TLS, use rediss://");
+    let (mut items, mut error, mut bytes, mut missing, mut line) = (Vec::new(), None, 0_usize, 1_usize, Vec::new());
+    while missing > 0 {
+        missing -= 1;
+        line.clear();
+        if reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? == 0 {
+            return Err(closed());
+        }
+        let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(foreign()) };
+        let length = || str::from_utf8(text).ok().and_then(|text| text.parse::<u32>().ok()).ok_or_else(foreign);
+        match kind {
+            b'$' | b'*' if text == b"-1" => {}
+            b'*' => missing = missing.saturating_add(length()? as usize),
+            b'-' => error = error.or_else(|| Some(shown_bytes(text))),
+            b'+' | b':' => {
+                bytes += ITEM_BYTES + text.len();
+                items.extend((bytes <= room).then(|| text.to_vec()));
+            }
+            b'$' => {
+                let length = length()? as usize;
+                bytes += ITEM_BYTES + length;
+                let mut item = vec![0; if bytes <= room { length } else { 0 }];
+                reader.read_exact(&mut item).await?;
+                skip(reader, length - item.len() + 2).await?;
+                items.extend((bytes <= room).then_some(item));
+            }
+            _ => return Err(foreign()),
+        }
+    }
+    let error = error.or_else(|| (bytes > room).then(|| format!("a reply of {bytes} bytes is too large")));
+    Ok((error.map_or(Ok(items), Err), bytes))
+}
+
+async fn skip(reader: &mut (impl AsyncBufReadExt + Unpin), mut bytes: usize) -> io::Result<()> {
+    while bytes > 0 {
+        let skipped = reader.fill_buf().await?.len().min(bytes);
+        if skipped == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        reader.consume(skipped);
+        bytes -= skipped;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[tokio::test]
+    async fn replies_are_flattened_or_skipped_whole() {
+        let mut bytes =
+            &b"*2\r\n$1\r\n0\r\n*3\r\n$2\r\n\r\n\r\n$-1\r\n:7\r\n*2\r\n+OK\r\n-ERR a\r\n$3\r\nabc\r\n$0\r\n\r\n"[..];
+        let mut next = async |room| read_reply(&mut bytes, room).await.unwrap().0;
+        assert_eq!(next(1_000).await.unwrap(), [&b"0"[..], b"\r\n", b"7"]);
+        assert_eq!(next(1_000).await.unwrap_err(), "ERR a");
+        assert_eq!(next(ITEM_BYTES + 2).await.unwrap_err(), "a reply of 51 bytes is too large");
+        assert_eq!(next(ITEM_BYTES).await.unwrap(), [b""]);
+    }
+
+    #[tokio::test]
+    async fn other_protocols_and_cut_replies_are_errors() {
+        for mut bytes in [&b"HTTP/1.1 400\r\n"[..], b"\x15\x03\x03", b"", b"*2\r\n:1\r\n", b"$9\r\nab", b"$x\r\n"] {
+            assert!(read_reply(&mut bytes, 1_000).await.is_err());
+        }
+    }
+}

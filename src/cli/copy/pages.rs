@@ -1,0 +1,134 @@
+//! The commands that read and write each type. A collection is read in *pages*.
+
+use super::connection::Commands;
+
+/// A transaction has one element, or at most about so many bytes of elements.
+const TRANSACTION_BYTES: usize = 1 << 20;
+/// What a word costs a node in addition to its bytes.
+const WORD_BYTES: usize = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyType {
+    String,
+    Hash,
+    Set,
+    SortedSet,
+    List,
+}
+
+/// A request for a page.
+#[derive(Clone, Copy)]
+pub(super) struct PageRequest {
+    pub(super) key_type: KeyType,
+    /// A cursor, or an index of a list. The first page has 0.
+    pub(super) position: u64,
+    /// About how many elements are wanted.
+    pub(super) count: usize,
+}
+
+pub(super) struct Page {
+    key_type: KeyType,
+    /// The arguments of the command that writes the page.
+    words: Vec<Vec<u8>>,
+    /// The position of the next page, if there is one.
+    pub(super) next: Option<u64>,
+}
+
+impl KeyType {
+    /// Takes the reply of `TYPE`.
+    pub(super) fn named(name: &[u8]) -> Option<Self> {
+        match name {
+            b"string" => Some(Self::String),
+            b"hash" => Some(Self::Hash),
+            b"set" => Some(Self::Set),
+            b"zset" => Some(Self::SortedSet),
+            b"list" => Some(Self::List),
+            _ => None,
+        }
+    }
+
+    /// Returns the command that adds elements, and the number of words of an element.
+    fn writer(self) -> (&'static [u8], usize) {
+        match self {
+            Self::String => (b"SET", 1),
+            Self::Hash => (b"HSET", 2),
+            Self::Set => (b"SADD", 1),
+            Self::SortedSet => (b"ZADD", 2),
+            Self::List => (b"RPUSH", 1),
+        }
+    }
+}
+
+impl PageRequest {
+    pub(super) fn push(self, key: &[u8], commands: &mut Commands) {
+        let numbers = [self.position, self.count as u64, self.position.saturating_add(self.count as u64 - 1)];
+        let [position, count, last] = numbers.map(|number| number.to_string().into_bytes());
+        match self.key_type {
+            KeyType::String => commands.push(&[b"GET", key]),
+            KeyType::Hash => commands.push(&[b"HSCAN", key, &position, b"COUNT", &count]),
+            KeyType::Set => commands.push(&[b"SSCAN", key, &position, b"COUNT", &count]),
+            KeyType::SortedSet => commands.push(&[b"ZSCAN", key, &position, b"COUNT", &count]),
+            KeyType::List => commands.push(&[b"LRANGE", key, &position, &last]),
+        }
+    }
+
+    /// Takes the reply to this request.
+    pub(super) fn page(self, mut words: Vec<Vec<u8>>) -> Result<Page, String> {
+        let next = match self.key_type {
+            KeyType::String => None,
+            KeyType::List => (words.len() == self.count).then_some(self.position + self.count as u64),
+            KeyType::Hash | KeyType::Set | KeyType::SortedSet => take_cursor(&mut words)?,
+        };
+        if self.key_type == KeyType::SortedSet {
+            words.chunks_mut(2).for_each(<[_]>::reverse);
+        }
+        Ok(Page { key_type: self.key_type, words, next })
+    }
+}
+
+/// Removes the cursor from the reply of a scan. Returns `None` after the last page.
+pub(super) fn take_cursor(words: &mut Vec<Vec<u8>>) -> Result<Option<u64>, String> {
+    let cursor = words.drain(..words.len().min(1)).next().and_then(|word| number(&word));
+    Ok(Some(cursor.ok_or("the reply of a scan has no cursor")?).filter(|cursor| *cursor != 0))
+}
+
+pub(super) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+impl Page {
+    /// Splits the elements into parts that fit one transaction each.
+    pub(super) fn parts(&self) -> Vec<&[Vec<u8>]> {
+        let (step, mut parts, mut begin, mut bytes) = (self.key_type.writer().1, Vec::new(), 0, 0);
+        for (at, element) in (0..).step_by(step).zip(self.words.chunks(step)) {
+            let size: usize = element.iter().map(|word| WORD_BYTES + word.len()).sum();
+            if at > begin && bytes + size > TRANSACTION_BYTES {
+                parts.push(&self.words[begin..at]);
+                (begin, bytes) = (at, 0);
+            }
+            bytes += size;
+        }
+        parts.extend(Some(&self.words[begin..]).filter(|rest| !rest.is_empty()));
+        parts
+    }
+
+    /// Adds a transaction that writes one of the parts. The first one of a key `replaces` what the target has. Each sets the
+    /// expiry, in Unix milliseconds, so that a key that expires meanwhile does not begin anew without one.
+    pub(super) fn push_write(&self, key: &[u8], part: &[Vec<u8>], replaces: bool, end: Option<u64>, to: &mut Commands) {
+        let write: Vec<&[u8]> =
+            [self.key_type.writer().0, key].into_iter().chain(part.iter().map(Vec::as_slice)).collect();
+        let deletes = replaces && self.key_type != KeyType::String;
+        if !deletes && end.is_none() {
+            return to.push(&write);
+        }
+        to.push(&[b"MULTI"]);
+        if deletes {
+            to.push(&[b"DEL", key]);
+        }
+        to.push(&write);
+        if let Some(end) = end {
+            to.push(&[b"PEXPIREAT", key, end.to_string().as_bytes()]);
+        }
+        to.push(&[b"EXEC"]);
+    }
+}

@@ -1,0 +1,86 @@
+//! What `causeway copy` prints: a bar on a terminal, a line for all that it leaves out, and a summary.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use crate::cli::failure::CommandError;
+use crate::cli::output::{self, counted};
+
+const BAR_WIDTH: u64 = 24;
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
+const CLEAR_LINE: &str = "\r\x1b[K";
+
+pub(super) struct Progress {
+    /// The number of keys that the source had at the start.
+    expected: u64,
+    visited: u64,
+    copied: u64,
+    omissions: u64,
+    began: Instant,
+    is_terminal: bool,
+    /// When the bar was drawn, if it is on the screen.
+    drawn: Option<Instant>,
+}
+
+impl Progress {
+    pub(super) fn new(expected: u64) -> Self {
+        let is_terminal = io::stderr().is_terminal();
+        Self { expected, visited: 0, copied: 0, omissions: 0, began: Instant::now(), is_terminal, drawn: None }
+    }
+
+    pub(super) fn count_key(&mut self, is_copied: bool) {
+        self.visited += 1;
+        self.copied += u64::from(is_copied);
+        self.show();
+    }
+
+    pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CommandError> {
+        self.omissions += 1;
+        self.hide();
+        match output::line(format_args!("left out {what}: {why}")) {
+            // The copy must not end as a success because nobody reads the list.
+            Err(CommandError::Closed) => Ok(()),
+            printed => printed,
+        }
+    }
+
+    pub(super) fn show(&mut self) {
+        if !self.is_terminal || self.drawn.is_some_and(|drawn| drawn.elapsed() < REDRAW_INTERVAL) {
+            return;
+        }
+        let (visited, all) = (self.visited, self.expected.max(self.visited).max(1));
+        let bar = "#".repeat((BAR_WIDTH * visited / all) as usize);
+        let (width, percent, rate) = (BAR_WIDTH as usize, 100 * visited / all, self.keys_per_second());
+        // If the terminal is gone, nobody needs the bar.
+        let _ =
+            write!(io::stderr(), "{CLEAR_LINE}[{bar:-<width$}] {percent:3} %  {visited} of {all} keys  {rate:.0}/s");
+        self.drawn = Some(Instant::now());
+    }
+
+    fn hide(&mut self) {
+        if self.drawn.take().is_some() {
+            let _ = write!(io::stderr(), "{CLEAR_LINE}");
+        }
+    }
+
+    fn keys_per_second(&self) -> f64 {
+        self.copied as f64 / self.began.elapsed().as_secs_f64()
+    }
+
+    pub(super) fn finish(mut self) -> Result<(), CommandError> {
+        self.hide();
+        let (keys, seconds) = (counted(self.copied, "key"), self.began.elapsed().as_secs_f64());
+        let printed = output::line(format_args!("copied {keys} in {seconds:.1} s"));
+        match self.omissions {
+            0 => printed,
+            count => Err(CommandError::Negative(format!("the copy is incomplete: {}", counted(count, "omission")))),
+        }
+    }
+}
+
+impl Drop for Progress {
+    /// An error gets a line of its own.
+    fn drop(&mut self) {
+        self.hide();
+    }
+}

@@ -1,0 +1,200 @@
+//! Copies the keys of one database.
+//!
+//! Keys come in *batches*. Three pipelines read their types, read their first pages, and write each key that fits one
+//! transaction. Every other key is copied alone, page by page. Batches and pages grow while their replies are small, and
+//! shrink otherwise, so that the source does not hold much for this client either.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::connection::{Commands, REPLY_BYTES, RedisClient, Reply};
+use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
+use super::progress::Progress;
+use crate::cli::failure::CommandError;
+use crate::cli::output::{escaped_bytes, shown_bytes};
+
+const FIRST_BATCH_KEYS: usize = 16;
+const FIRST_PAGE_ELEMENTS: usize = 256;
+/// The most keys of a batch, and the most elements of a page.
+const MAX_COUNT: usize = 2_048;
+/// The budget for a single element: a field and a value of the greatest size that Redis allows.
+const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
+
+/// Why a key is left out, if it is.
+type KeyOutcome<T> = Result<T, String>;
+
+pub(super) struct Transfer {
+    pub(super) source: RedisClient,
+    pub(super) target: RedisClient,
+    pub(super) progress: Progress,
+    /// Whether the source has `PEXPIRETIME`, which came with Redis 7.0.
+    tells_expiry_time: bool,
+    database: u64,
+}
+
+/// A page with the key's expiry in Unix milliseconds.
+type TimedPage = (Page, Option<u64>);
+
+impl Transfer {
+    pub(super) async fn new(
+        mut source: RedisClient,
+        target: RedisClient,
+        progress: Progress,
+    ) -> Result<Self, CommandError> {
+        let tells_expiry_time = source.call(Commands::of(&[b"PEXPIRETIME", b"any"])).await?[0].is_ok();
+        Ok(Self { source, target, progress, tells_expiry_time, database: 0 })
+    }
+
+    /// Chooses the databases. The inner error is the target's refusal.
+    pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CommandError> {
+        self.database = from;
+        self.source.require(&[b"SELECT", from.to_string().as_bytes()]).await?;
+        Ok(self.target.call(Commands::of(&[b"SELECT", to.to_string().as_bytes()])).await?.remove(0).map(drop))
+    }
+
+    pub(super) async fn copy_database(&mut self) -> Result<(), CommandError> {
+        let (mut next, mut count) = (Some(0), FIRST_BATCH_KEYS);
+        while let Some(cursor) = next {
+            let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
+            let mut keys = match self.source.call(Commands::of(&[b"SCAN", &cursor, b"COUNT", &wanted])).await?.remove(0)
+            {
+                Ok(keys) => keys,
+                Err(why) if count == 1 => return Err(CommandError::Failed(format!("SCAN failed: {why}"))),
+                Err(_) => {
+                    count /= 2;
+                    continue;
+                }
+            };
+            next = take_cursor(&mut keys).map_err(CommandError::Failed)?;
+            count = resized(count, self.copy_batch(&keys).await?);
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the first pages.
+    async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CommandError> {
+        let (mut questions, mut reads, mut writes) = <(Commands, Commands, Commands)>::default();
+        let (mut requests, mut written, mut large) = (Vec::new(), Vec::new(), Vec::new());
+        keys.iter().for_each(|key| questions.push(&[b"TYPE", key]));
+        for (key, reply) in keys.iter().zip(self.source.call(questions).await?) {
+            match first_request(reply) {
+                Ok(Some(request)) => requests.push((key, request)),
+                outcome => self.note(key, outcome.map(|_| false))?,
+            }
+        }
+        requests.iter().for_each(|(key, request)| self.push_read(key, *request, &mut reads));
+        let mut replies = self.source.call(reads).await?.into_iter();
+        for (key, request) in requests {
+            let (page, before) = (self.take_page(request, &mut replies), writes.count());
+            if let Ok(Some((page, end))) = page
+                && let (&[whole], None) = (&page.parts()[..], page.next)
+            {
+                page.push_write(key, whole, true, end, &mut writes);
+                written.push((key, writes.count() - before));
+            } else {
+                large.push(key);
+            }
+        }
+        let (bytes, mut replies) = (self.source.reply_bytes, self.target.call(writes).await?.into_iter());
+        for (key, commands) in written {
+            self.note(key, first_error(replies.by_ref().take(commands)).map(|()| true))?;
+        }
+        for key in large {
+            let outcome = self.copy_alone(key).await?;
+            self.note(key, outcome)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Returns whether the key existed. If the target got only a part of the key, it is deleted there.
+    async fn copy_alone(&mut self, key: &[u8]) -> Result<KeyOutcome<bool>, CommandError> {
+        let mut has_written = false;
+        let outcome = self.copy_pages(key, &mut has_written).await?;
+        if has_written && outcome != Ok(true) {
+            self.target.require(&[b"DEL", key]).await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn copy_pages(&mut self, key: &[u8], has_written: &mut bool) -> Result<KeyOutcome<bool>, CommandError> {
+        let mut request = match first_request(self.source.call(Commands::of(&[b"TYPE", key])).await?.remove(0)) {
+            Ok(Some(request)) => request,
+            outcome => return Ok(outcome.map(|_| false)),
+        };
+        loop {
+            let is_smallest = request.count == 1 || request.key_type == KeyType::String;
+            let mut read = Commands::default();
+            self.push_read(key, request, &mut read);
+            let replies = self.source.call_within(read, if is_smallest { ELEMENT_REPLY_BYTES } else { REPLY_BYTES });
+            let mut replies = replies.await?.into_iter();
+            let (page, end) = match self.take_page(request, &mut replies) {
+                Ok(Some(page)) => page,
+                // The page may have been too large, for this client or for the source.
+                Err(_) if !is_smallest => {
+                    request.count = request.count.div_ceil(4);
+                    continue;
+                }
+                outcome => return Ok(outcome.map(|_| false)),
+            };
+            for part in page.parts() {
+                let mut write = Commands::default();
+                page.push_write(key, part, !*has_written, end, &mut write);
+                if let Err(why) = first_error(self.target.call(write).await?.into_iter()) {
+                    return Ok(Err(why));
+                }
+                *has_written = true;
+            }
+            let Some(position) = page.next else { return Ok(Ok(*has_written)) };
+            request = PageRequest { position, count: resized(request.count, self.source.reply_bytes), ..request };
+            self.progress.show();
+        }
+    }
+
+    /// Adds two commands. The expiry is read last, so that it also tells whether the key has gone meanwhile.
+    fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
+        request.push(key, commands);
+        commands.push(&[if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }, key]);
+    }
+
+    /// Takes the two replies of a read. Returns `None` if the key has gone.
+    fn take_page(
+        &self,
+        request: PageRequest,
+        replies: &mut impl Iterator<Item = Reply>,
+    ) -> KeyOutcome<Option<TimedPage>> {
+        let [words, expiry] = [(); 2].map(|()| replies.next().expect("each command has a reply"));
+        let page = request.page(words?)?;
+        let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        match number::<i64>(&expiry?.concat()).ok_or("the expiry is not a number")? {
+            ..-1 => Ok(None),
+            -1 => Ok(Some((page, None))),
+            ms => Ok(Some((page, Some(ms.unsigned_abs() + if self.tells_expiry_time { 0 } else { now_ms() })))),
+        }
+    }
+
+    /// `outcome` tells whether the key existed.
+    fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CommandError> {
+        self.progress.count_key(outcome == Ok(true));
+        let Err(why) = outcome else { return Ok(()) };
+        self.progress.leave_out(&format!("'{}' in database {}", escaped_bytes(key), self.database), &why)
+    }
+}
+
+/// Takes the reply of `TYPE`. Returns `None` if the key has gone.
+fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
+    let name = reply?.concat();
+    match KeyType::named(&name) {
+        Some(key_type) => Ok(Some(PageRequest { key_type, position: 0, count: FIRST_PAGE_ELEMENTS })),
+        None if name == b"none" => Ok(None),
+        None => Err(format!("the type {} is not supported", shown_bytes(&name))),
+    }
+}
+
+/// Takes all replies.
+fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()> {
+    replies.map(|reply| reply.map(drop)).reduce(Result::and).unwrap_or(Ok(()))
+}
+
+/// Returns how many keys or elements to ask for next, after `count` of them had this size.
+fn resized(count: usize, bytes: usize) -> usize {
+    (count * (REPLY_BYTES / 4) / bytes.max(1)).clamp(1, MAX_COUNT.min(2 * count))
+}
