@@ -101,14 +101,14 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
             KeyspaceError::LongWalk => Shortage::Thread.into(),
+            KeyspaceError::NoPosition => {
+                refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
+            }
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),
                 Limit::OpKeys => over_limit(most, "keys in one write", "CAUSEWAY_MAX_ENTRIES"),
                 Limit::OpBytes => over_limit(most, "bytes in one write", "CAUSEWAY_MAX_REQUEST_BYTES"),
-                Limit::PositionBytes => {
-                    refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
-                }
             },
         }
     }

@@ -46,11 +46,11 @@ use tokio::sync::Semaphore;
 use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
-use self::memory::Waitlists;
+use self::memory::{ALLOWANCE_BYTES, Waitlists};
 use self::pubsub::Broker;
 use self::scripts::{ScriptLimits, Scripts};
 use self::stats::ServerStats;
-use crate::budget::Budget;
+use crate::budget::{Budget, Lease};
 use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
 use crate::node::NodeHandle;
 use crate::security::auth::ClientAccess;
@@ -110,6 +110,19 @@ struct ServerState {
     /// Tells monitors that the process is a new one.
     run_id: u128,
     started: Instant,
+}
+
+impl ServerState {
+    /// Counts memory that a connection keeps between commands. `purpose` completes the refusal.
+    fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
+        let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
+        lease.resize(bytes);
+        if !lease.fits() {
+            self.options.metrics.shared.refused_bodies.inc();
+            return Err(error::refusal("OOM", format!("there is no room {purpose} (CAUSEWAY_MAX_BODIES_BYTES)")));
+        }
+        Ok(lease)
+    }
 }
 
 impl RedisServer {

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use super::change::{Change, Life};
 use super::collection::draft::ElementChanges;
-use super::collection::list::MAX_POSITION_BYTES;
 use super::counter::{Add, Restart};
 use super::entry::Key;
 use super::expiry::{Expiry, Ttl};
@@ -36,6 +35,8 @@ pub enum KeyspaceError {
     Unreadable(String),
     /// The commands have used up their [steps](Keyspace::with_steps).
     LongWalk,
+    /// No position is left between two elements of a list.
+    NoPosition,
 }
 
 impl From<Unreadable> for KeyspaceError {
@@ -50,8 +51,6 @@ pub enum Limit {
     ValueBytes,
     OpKeys,
     OpBytes,
-    /// Of a new element between two others of a list.
-    PositionBytes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -305,7 +304,6 @@ impl<'a> Keyspace<'a> {
             Limit::ValueBytes => self.limits.value_bytes,
             Limit::OpKeys => self.limits.op_keys,
             Limit::OpBytes => self.limits.op_bytes,
-            Limit::PositionBytes => MAX_POSITION_BYTES,
         };
         if amount <= most { Ok(()) } else { Err(KeyspaceError::OverLimit(limit, most)) }
     }

@@ -48,7 +48,6 @@ pub(crate) use change::NextOp;
 pub use change::{Change, Life};
 pub use cleanup::DueGarbage;
 pub use collection::draft::ElementChanges;
-pub use collection::list::MAX_POSITION_BYTES;
 pub use collection::sorted_set::{Score, score_index_changes};
 pub use collection::span::Span;
 pub(crate) use collection::write::RemovalBudget;

@@ -11,8 +11,7 @@ use super::transactions::LONGEST_WAIT;
 use crate::budget::Lease;
 use crate::node::Waiter;
 use crate::redis::call::{Call, Unfinished};
-use crate::redis::error::{Result, error, refusal};
-use crate::redis::memory::ALLOWANCE_BYTES;
+use crate::redis::error::{Result, error};
 use crate::redis::numbers::double;
 use crate::redis::reply::Reply;
 use crate::types::{CollectionType, Key, KeyspaceError};
@@ -69,12 +68,7 @@ pub(super) fn take_first(
 }
 
 fn block(call: &Call, keys: &[Cow<'_, str>], kind: CollectionType, timeout: Duration) -> Result<Arc<BlockedPop>> {
-    let mut lease = call.server.options.bodies.lease(ALLOWANCE_BYTES);
-    lease.resize(keys.iter().map(|key| WAITED_KEY_BYTES + key.len()).sum());
-    if !lease.fits() {
-        call.server.options.metrics.shared.refused_bodies.inc();
-        return Err(refusal("OOM", "there is no room to wait for so many keys (CAUSEWAY_MAX_BODIES_BYTES)"));
-    }
+    let lease = call.server.lease(keys.iter().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
     let waiter = call.server.node.waiter(keys.iter().map(|key| Key::from(&**key)).collect(), kind);
     Ok(Arc::new(BlockedPop { waiter, deadline: Instant::now() + timeout, _lease: lease }))
 }

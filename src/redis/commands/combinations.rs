@@ -13,9 +13,6 @@ use crate::redis::reply::{Reply, check_size};
 use crate::types::CollectionType::{self, Set, SortedSet};
 use crate::types::{Element, KeyspaceError, NameRange, Score};
 
-/// The least size of a member in a reply, without its name.
-const MEMBER_BYTES: usize = 16;
-
 /// What a union, an intersection or a difference does with its result.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Output {
@@ -125,7 +122,7 @@ impl<'a> Combination<'a> {
         let (mut scores, mut bytes) = (BTreeMap::new(), 0);
         self.walk(call, |name, score| {
             check_size(bytes, call.server.options.limits.answer_bytes)?;
-            bytes += if scores.contains_key(&name) { 0 } else { MEMBER_BYTES + name.len() };
+            bytes += if scores.contains_key(&name) { 0 } else { elements::ELEMENT_BYTES + name.len() };
             scores.entry(name).and_modify(|earlier| *earlier = (self.aggregate)(*earlier, score)).or_insert(score);
             Ok(true)
         })?;

@@ -16,7 +16,7 @@ pub(super) const SMALL_COLLECTION: usize = 128;
 const USUAL_ELEMENTS: usize = 16;
 
 /// The least memory of an element in a reply.
-const ELEMENT_BYTES: usize = 16;
+pub(super) const ELEMENT_BYTES: usize = 16;
 
 /// Elements for one reply.
 pub(super) struct ElementList {

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use crate::node::NodeHandle;
 use crate::redis::call::{Call, ClientSession};
-use crate::redis::error::{NOT_AN_INTEGER, Result, error, refusal, within};
+use crate::redis::error::{NOT_AN_INTEGER, Result, error, within};
 use crate::redis::framing::Words;
-use crate::redis::memory::ALLOWANCE_BYTES;
 use crate::redis::numbers::integer;
 use crate::redis::reply::{OK, Reply};
 
@@ -38,13 +37,7 @@ pub(super) fn watch(call: &mut Call) -> Result<Reply> {
     let limits = call.server.options.limits;
     within(watched.keys.len(), limits.entries, "watched keys", "CAUSEWAY_MAX_ENTRIES")?;
     within(watched.memory_bytes, limits.request_bytes, "bytes of watched keys", "CAUSEWAY_MAX_REQUEST_BYTES")?;
-    let mut lease = call.server.options.bodies.lease(ALLOWANCE_BYTES);
-    lease.resize(watched.memory_bytes);
-    if !lease.fits() {
-        call.server.options.metrics.shared.refused_bodies.inc();
-        return Err(refusal("OOM", "there is no room for so many watched keys (CAUSEWAY_MAX_BODIES_BYTES)"));
-    }
-    watched.lease = Some(Arc::new(lease));
+    watched.lease = Some(Arc::new(call.server.lease(watched.memory_bytes, "for so many watched keys")?));
     Ok(OK)
 }
 

@@ -13,7 +13,7 @@ use crate::types::keyspace::{Keyspace, KeyspaceError, Limit, Result};
 use crate::types::value::CollectionType::List;
 
 /// Positions are never shortened by a hash, because that would lose their order.
-pub const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / Step::BYTES * Step::BYTES;
+const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / Step::BYTES * Step::BYTES;
 
 /// The ticks before the first push of a millisecond differ by this much from those of the next.
 const TICKS_PER_MS: u64 = 1 << 16;
@@ -89,7 +89,7 @@ impl Keyspace<'_> {
             (Some(before), End::First) => between(&before.name, &pivot.name, self.op_id),
             (Some(after), End::Last) => between(&pivot.name, &after.name, self.op_id),
         };
-        let position = position.ok_or(KeyspaceError::OverLimit(Limit::PositionBytes, MAX_POSITION_BYTES))?;
+        let position = position.ok_or(KeyspaceError::NoPosition)?;
         self.put_at(key, &position, value, None)
     }
 
