@@ -39,6 +39,7 @@ x-environment: &environment
     1=http://node1.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000,\
     2=http://node2.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
+  CAUSEWAY_REDIS_LISTEN: 0.0.0.0:6379
   # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge}
   CAUSEWAY_SECRET_FILE: /run/secrets/causeway-secret
@@ -67,12 +68,15 @@ services:
   node0:
     <<: *node
     # Published on the node's own host: clients know which node they use, and depend on no other host.
-    ports: [{target: 8000, published: "${CAUSEWAY_PORT_0:-8000}", mode: host}]
+    ports:
+      - {target: 8000, published: "${CAUSEWAY_PORT_0:-8000}", mode: host}
+      - {target: 6379, published: "${CAUSEWAY_REDIS_PORT_0:-6390}", mode: host}
     volumes: ["node0-data:/data"]
     environment:
       <<: *environment
       CAUSEWAY_NODE_ID: "0"
       CAUSEWAY_PEER_LISTEN: node0.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000
+      CAUSEWAY_REDIS_ADVERTISE: ${CAUSEWAY_REDIS_ADVERTISE_0:-node0:6379}
       OTEL_SERVICE_NAME: node0
     deploy:
       <<: *deploy
@@ -80,12 +84,15 @@ services:
 
   node1:
     <<: *node
-    ports: [{target: 8000, published: "${CAUSEWAY_PORT_1:-8001}", mode: host}]
+    ports:
+      - {target: 8000, published: "${CAUSEWAY_PORT_1:-8001}", mode: host}
+      - {target: 6379, published: "${CAUSEWAY_REDIS_PORT_1:-6391}", mode: host}
     volumes: ["node1-data:/data"]
     environment:
       <<: *environment
       CAUSEWAY_NODE_ID: "1"
       CAUSEWAY_PEER_LISTEN: node1.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000
+      CAUSEWAY_REDIS_ADVERTISE: ${CAUSEWAY_REDIS_ADVERTISE_1:-node1:6379}
       OTEL_SERVICE_NAME: node1
     deploy:
       <<: *deploy
@@ -93,12 +100,15 @@ services:
 
   node2:
     <<: *node
-    ports: [{target: 8000, published: "${CAUSEWAY_PORT_2:-8002}", mode: host}]
+    ports:
+      - {target: 8000, published: "${CAUSEWAY_PORT_2:-8002}", mode: host}
+      - {target: 6379, published: "${CAUSEWAY_REDIS_PORT_2:-6392}", mode: host}
     volumes: ["node2-data:/data"]
     environment:
       <<: *environment
       CAUSEWAY_NODE_ID: "2"
       CAUSEWAY_PEER_LISTEN: node2.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000
+      CAUSEWAY_REDIS_ADVERTISE: ${CAUSEWAY_REDIS_ADVERTISE_2:-node2:6379}
       OTEL_SERVICE_NAME: node2
     deploy:
       <<: *deploy

@@ -9,6 +9,7 @@ use reqwest::Url;
 use rustls::ClientConfig;
 
 use super::failure::CommandError;
+use crate::security::secrets::clean_pem;
 use crate::security::tls::{self, InvalidTlsFile, ServerTrust, TrustedAuthorities};
 
 /// The node that this environment configures.
@@ -51,7 +52,7 @@ impl NodeAddresses {
         let urls = named.into_iter().map(url_of).collect::<Result<Vec<_>, _>>()?;
         let is_secure = urls.iter().any(|url| url.starts_with("https:"));
         let authorities = match self.ca_file.as_ref().filter(|path| is_secure && !path.is_empty()).map(Path::new) {
-            Some(path) => Some(TrustedAuthorities::parse(&read_file(path)?).map_err(|why| unusable(path, &why))?),
+            Some(path) => Some(TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))?),
             None if is_secure => {
                 let why = "https:// needs a certificate authority: set --ca-file or CAUSEWAY_TLS_CA_FILE";
                 return Err(CommandError::Usage(why.to_owned()));
@@ -73,13 +74,13 @@ impl EnvironmentNode {
     /// valid for the local address.
     fn tls_config(&self) -> Result<ClientConfig, CommandError> {
         let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None)) };
-        let certificates = tls::certificates(&read_file(path)?).map_err(|why| unusable(path, &why))?;
+        let certificates = tls::certificates(&read_pem(path)?).map_err(|why| unusable(path, &why))?;
         tls_config(certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate))
     }
 }
 
-pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, CommandError> {
-    fs::read(path).map_err(CommandError::file(path))
+pub(super) fn read_pem(path: &Path) -> Result<Vec<u8>, CommandError> {
+    Ok(clean_pem(&fs::read(path).map_err(CommandError::file(path))?).into_bytes())
 }
 
 pub(super) fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {

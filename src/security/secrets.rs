@@ -23,6 +23,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
 pub use provide::{SecretOrigin, provide};
+pub use text::pem as clean_pem;
 pub use tls::{TlsFiles, read_tls, start_tls};
 
 /// How often the node checks whether a file has changed.

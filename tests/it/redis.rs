@@ -6,6 +6,7 @@ pub(crate) mod client;
 mod cluster;
 mod collections;
 mod concurrent;
+mod copy;
 mod costs;
 mod differential;
 mod events;
@@ -22,6 +23,8 @@ mod ordered;
 mod pubsub;
 mod repeats;
 mod scripts;
+mod sentinel;
+mod server;
 mod sizes;
 mod telemetry;
 

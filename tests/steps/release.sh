@@ -209,7 +209,7 @@ step_swarm() {
   trap 'end_swarm $?' EXIT
   for node in 0 1 2; do
     docker node update --label-add "causeway.node$node=true" "$host" >/dev/null
-    export "CAUSEWAY_PORT_$node=1800$node"
+    export "CAUSEWAY_PORT_$node=1800$node" "CAUSEWAY_REDIS_PORT_$node=1639$node"
   done
   export CAUSEWAY_EDGE_NETWORK=$stack-edge CAUSEWAY_REPLICATION_NETWORK=$stack-replication CAUSEWAY_SECRET_NAME=$stack
   python3 -c 'import secrets; print(secrets.token_hex(32))' | docker secret create "$stack" - >/dev/null

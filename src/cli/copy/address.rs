@@ -1,13 +1,12 @@
 //! Redis URLs. No message quotes one, because it may contain a password.
 
-use std::fmt;
 use std::path::Path;
+use std::{fmt, fs};
 
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
 use crate::cli::failure::CommandError;
-use crate::cli::nodes::read_file;
 use crate::text;
 
 const DEFAULT_PORT: u16 = 6379;
@@ -52,8 +51,8 @@ impl ServerAddress {
 }
 
 fn read_password(path: &Path) -> Result<Vec<u8>, CommandError> {
-    let bytes = read_file(path)?;
-    let text = text::decode(&bytes).map_err(|why| CommandError::Usage(format!("{}: {why}", path.display())))?;
+    let bytes = fs::read(path).map_err(CommandError::file(path))?;
+    let text = text::decode(&bytes).map_err(|why| CommandError::Usage(format!("{} {why}", path.display())))?;
     Ok(text.trim_start_matches('\u{feff}').trim().into())
 }
 

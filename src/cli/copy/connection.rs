@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
 use crate::cli::failure::CommandError;
-use crate::cli::nodes::{read_file, unusable};
+use crate::cli::nodes::{read_pem, unusable};
 use crate::cli::output::shown_bytes;
 use crate::security::tls::{self, CertifiedIdentity, ServerTrust, TrustedAuthorities};
 
@@ -156,7 +156,7 @@ fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> Comman
 
 fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CommandError> {
     let authorities = match ca_file {
-        Some(path) => TrustedAuthorities::parse(&read_file(path)?).map_err(|why| unusable(path, &why))?,
+        Some(path) => TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))?,
         None => TrustedAuthorities::of_system(),
     };
     let config = tls::calls(ServerTrust::Authorities(Some(&authorities)), identity);
@@ -173,9 +173,11 @@ async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) ->
     while missing > 0 {
         missing -= 1;
         line.clear();
-        if reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? == 0 {
-            return Err(closed());
-        }
+        match reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
+            Ok(0) => return Err(closed()),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Err(closed()),
+            read => read?,
+        };
         let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(foreign()) };
         let length = || str::from_utf8(text).ok().and_then(|text| text.parse::<u32>().ok()).ok_or_else(foreign);
         match kind {

@@ -18,7 +18,7 @@ use self::connection::{Commands, RedisClient};
 use self::progress::Progress;
 use self::transfer::Transfer;
 use super::failure::CommandError;
-use super::nodes::{read_file, unusable};
+use super::nodes::{read_pem, unusable};
 use super::output::counted;
 use crate::security::tls::CertifiedIdentity;
 
@@ -97,7 +97,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CommandError> {
 
 fn identity(copy: &CopyArgs) -> Result<Option<CertifiedIdentity>, CommandError> {
     let Some((certificate, key)) = copy.cert_file.as_ref().zip(copy.key_file.as_ref()) else { return Ok(None) };
-    let identity = CertifiedIdentity::parse(&read_file(certificate)?, &read_file(key)?);
+    let identity = CertifiedIdentity::parse(&read_pem(certificate)?, &read_pem(key)?);
     identity.map(Some).map_err(|why| unusable(if why[0].is_of_key() { key } else { certificate }, &why[0]))
 }
 

@@ -1,8 +1,8 @@
 //! The rule by which a node chooses the primary. It has no votes and no quorum.
 //!
-//! A node names the strongest *claim* among itself and the peers that it reaches. The claim with more followers is
-//! stronger, so the larger side keeps its primary when a partition ends. Among equals the newer claim wins, so a primary
-//! that was cut off does not take the role back. A serving node that reaches no claim makes one.
+//! A serving node that reaches no *claim* to the role makes one, and the others follow it for as long as it lasts. A node
+//! gives its claim up when it reaches a stronger one. More followers are stronger, so the larger side keeps its primary
+//! when a partition ends. Among equals the newer claim wins, so a primary that was cut off does not take the role back.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
-/// A node delays its claim by this much for each peer that may make a claim needless. It covers a round of reports.
+/// Time enough for a round of reports. A node claims the role only when it has served for so long, so that its peers
+/// know of it. It also waits so long for each peer that may make its claim needless.
 pub(super) const CLAIM_DELAY_MS: u64 = 1_000;
 
 #[derive(Clone, Debug)]
@@ -28,6 +29,7 @@ pub(in crate::node) struct RoleChoice {
     pub(super) directory: Directory,
     /// In the configured order.
     peers: Vec<PeerRole>,
+    serving_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
 }
@@ -35,7 +37,7 @@ pub(in crate::node) struct RoleChoice {
 impl RoleChoice {
     pub(super) fn new(own: NodeId, peers: usize) -> Self {
         let (own, peers) = (RoleReport { node: own.0, ..RoleReport::default() }, vec![PeerRole::Unasked; peers]);
-        Self { own, directory: Directory::default(), peers, vacant_since: None }
+        Self { own, directory: Directory::default(), peers, serving_since: None, vacant_since: None }
     }
 
     pub(super) fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
@@ -47,6 +49,7 @@ impl RoleChoice {
     pub(super) fn decide(&mut self, now: MonoMs, is_serving: bool) {
         let before = self.own.clone();
         self.own.is_serving = is_serving;
+        self.serving_since = is_serving.then(|| self.serving_since.unwrap_or(now));
         self.own.followers = self.reports().filter(|peer| peer.primary == Some(before.node)).count() as u32;
         self.own.demand = self.reports().map(|peer| peer.demand).fold(before.demand, Ord::max);
         if before.address.is_some() {
@@ -68,13 +71,16 @@ impl RoleChoice {
 
     fn choose_primary(&mut self, now: MonoMs) {
         let claims_made = self.reports().chain([&self.own]).filter(|report| claims(report) && is_eligible(report));
-        let strongest = claims_made.max_by_key(|report| (report.followers, report.term, Reverse(report.node)));
-        self.own.primary = strongest.map(|report| report.node);
+        // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
+        let is_followed = |report: &RoleReport| !claims(&self.own) && self.own.primary == Some(report.node);
+        let best = claims_made.max_by_key(|it| (is_followed(it), it.followers, it.term, Reverse(it.node)));
+        self.own.primary = best.map(|report| report.node);
         if !claims(&self.own) {
             self.own.term = self.reports().map(|peer| peer.term).fold(self.own.term, Ord::max);
         }
         let has_asked_all = !self.peers.iter().any(|peer| matches!(peer, PeerRole::Unasked));
-        let may_claim = self.own.primary.is_none() && is_eligible(&self.own) && has_asked_all;
+        let is_known = self.serving_since.is_some_and(|since| now.0 >= since.0 + CLAIM_DELAY_MS);
+        let may_claim = self.own.primary.is_none() && is_known && has_asked_all;
         self.vacant_since = may_claim.then(|| self.vacant_since.unwrap_or(now));
         // A peer with a lower id comes first. A peer that still has a primary may be right.
         let goes_first =

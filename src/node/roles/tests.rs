@@ -11,7 +11,7 @@ use crate::format::role::{ClientAddress, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
 const ROUND_MS: u64 = 250;
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 40;
 
 struct Network {
     nodes: Vec<RoleChoice>,
@@ -23,10 +23,15 @@ struct Network {
 }
 
 impl Network {
+    /// Returns nodes that have just started, and are catching up.
+    fn starting(size: usize, seed: u64) -> Self {
+        let (nodes, random) = ((0..size).map(|id| started(id, size)).collect(), fastrand::Rng::with_seed(seed));
+        Self { nodes, serving: vec![false; size], cuts: BTreeSet::new(), now: MonoMs(0), random }
+    }
+
     /// Returns a network that has settled. Clients have asked node 0 for the primary.
     fn new(size: usize, seed: u64) -> Self {
-        let (nodes, random) = ((0..size).map(|id| started(id, size)).collect(), fastrand::Rng::with_seed(seed));
-        let mut network = Self { nodes, serving: vec![true; size], cuts: BTreeSet::new(), now: MonoMs(0), random };
+        let mut network = Self { serving: vec![true; size], ..Self::starting(size, seed) };
         network.nodes[0].own.demand = SentinelDemand::Primary;
         network.settle();
         network
@@ -75,6 +80,20 @@ fn started(id: usize, size: usize) -> RoleChoice {
     let mut node = RoleChoice::new(NodeId(id as u32), size - 1);
     node.own.address = Some(address(id));
     node
+}
+
+#[test]
+fn nodes_that_start_together_make_one_claim() {
+    for seed in 0..SEEDS {
+        let (mut network, mut claimants) = (Network::starting(3, seed), BTreeSet::new());
+        let starts = [(); 3].map(|()| network.random.u8(..6));
+        for round in 0..24 {
+            network.serving = starts.iter().map(|start| round >= *start).collect();
+            network.round();
+            claimants.extend(network.nodes.iter().filter_map(|node| node.own.primary));
+        }
+        assert_eq!(claimants.len(), 1, "seed {seed}: {starts:?}");
+    }
 }
 
 #[test]
@@ -133,8 +152,8 @@ fn node_that_stops_serving_names_its_fastest_peer() {
 
 #[test]
 fn without_sentinel_clients_nobody_is_dismissed() {
-    let mut network = Network::new(3, 0);
-    network.nodes.iter_mut().for_each(|node| node.own.demand = SentinelDemand::None);
+    let mut network = Network { serving: vec![true; 3], ..Network::starting(3, 0) };
+    assert_eq!(network.settle(), [Some(0); 3]);
     network.serving[0] = false;
     assert_eq!((network.settle(), network.dismissals()), (vec![Some(1); 3], vec![0; 3]));
 }

@@ -68,7 +68,8 @@ pub(super) fn take_first(
 }
 
 fn block(call: &Call, keys: &[Cow<'_, str>], kind: CollectionType, timeout: Duration) -> Result<Arc<BlockedPop>> {
-    let lease = call.server.lease(keys.iter().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
+    let lease =
+        call.server.lease(keys.iter().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
     let waiter = call.server.node.waiter(keys.iter().map(|key| Key::from(&**key)).collect(), kind);
     Ok(Arc::new(BlockedPop { waiter, deadline: Instant::now() + timeout, _lease: lease }))
 }

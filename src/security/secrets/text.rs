@@ -14,7 +14,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, SecretsError> {
 
 /// Returns PEM without indentation and quotes, and with line breaks where a JSON string has `\n`: no section contains
 /// any of these characters. The text around the sections may be in any encoding.
-pub(super) fn pem(bytes: &[u8]) -> String {
+pub fn pem(bytes: &[u8]) -> String {
     let text = decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
     let text = text.replace("\\r", "").replace("\\n", "\n");
     let around = |c: char| c.is_whitespace() || "\u{feff}\"',".contains(c);

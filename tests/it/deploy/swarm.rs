@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::deploy::compose::docker;
 use crate::deploy::upgrade::read_back;
+use crate::redis::client::Client;
 use crate::support::api::{Api, send};
 use crate::support::{setting, until};
 
@@ -212,6 +213,19 @@ async fn data_survives_stack_redeployment() {
     stack.deploy_well(&[]);
     stack.until_equal().await;
     stack.shows(&kept).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker Swarm"]
+async fn redis_ports_are_published_and_name_one_primary() {
+    let (stack, value) = (Stack::up(), unique("redis"));
+    let client = |node: usize| Client::connect(setting(&format!("CAUSEWAY_REDIS_PORT_{node}")).parse().unwrap());
+    client(0).call(&format!("SET redis {value}"));
+    stack.nodes[2].until_reads("redis", &value).await;
+    assert_eq!(client(1).call("SENTINEL get-master-addr-by-name nearest"), json!(["node1", "6379"]));
+    let named = || [0, 1, 2].map(|node| client(node).pipeline("SENTINEL get-master-addr-by-name primary").remove(0));
+    let agreed = async || Some(named()).filter(|all| all[0].is_array() && all.iter().all(|one| *one == all[0]));
+    until(agreed, async || format!("the nodes name {:?}", named())).await;
 }
 
 /// Makes a new name: the volumes may hold those of earlier runs.

@@ -6,18 +6,16 @@ mod pubsub;
 mod scripts;
 
 use std::collections::BTreeSet;
-use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::RedisNode;
 use super::client::{Client, encode, is_error};
 use super::generator::Generator;
 use super::info::{clients, info};
+use super::server::RealRedis;
+use crate::support::PATIENCE;
 use crate::support::random::Random;
-use crate::support::{PATIENCE, free_ports, until};
 
 const COMMANDS: usize = 200_000;
 const MAX_DIFFERENCES: usize = 20;
@@ -25,35 +23,17 @@ const ROUNDS: usize = 40;
 
 struct Servers {
     node: RedisNode,
-    redis: Child,
-    redis_port: u16,
-    _directory: TempDir,
+    redis: RealRedis,
 }
 
 impl Servers {
     async fn start() -> Self {
-        let version = Command::new("redis-server").arg("--version").output();
-        let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."));
-        assert!(is_known, "this test needs redis-server 7.0");
-        let (node, directory, [port]) = (RedisNode::start(&[]).await, TempDir::new().unwrap(), free_ports());
-        let mut command = Command::new("redis-server");
-        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
-        let redis = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
-        let servers = Self { node, redis, redis_port: port, _directory: directory };
-        until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
-        servers
+        Self { node: RedisNode::start(&[]).await, redis: RealRedis::start(&[]).await }
     }
 
     /// Connects to the node and to Redis, in this order.
     fn clients(&self) -> [Client; 2] {
-        [self.node.port, self.redis_port].map(Client::connect)
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        let _ = self.redis.kill();
-        let _ = self.redis.wait();
+        [self.node.client(), self.redis.client()]
     }
 }
 
@@ -173,11 +153,11 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too. Subscriptions and scripts have tests of their own.
+    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions and scripts have tests of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["readonly"]);
+    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel"]);
 }
 
 #[tokio::test]
@@ -187,7 +167,7 @@ async fn commands_have_the_arity_and_the_key_positions_of_redis() {
     let [mut node, mut redis] = servers.clients();
     let all = node.call("COMMAND");
     assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
-    for ours in all.as_array().unwrap() {
+    for ours in all.as_array().unwrap().iter().filter(|ours| ours[0] != "sentinel") {
         let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
         assert_eq!([0, 1, 3, 4, 5].map(|at| &ours[at]), [0, 1, 3, 4, 5].map(|at| &theirs[at]));
     }

@@ -2,6 +2,7 @@
 
 use super::examples::{chunk, dot, plain_op};
 use crate::causality::{Hlc, WallMs};
+use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::format::state_transfer::TransferChunk;
 use crate::replica::{Op, Publication};
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
@@ -94,4 +95,9 @@ pub(super) fn chunk_with_elements() -> TransferChunk {
     let member = |name: &[u8]| Address { key: "s".into(), element: Some(Name::new(Set, name)) };
     let keys = vec![(member(b"b"), record(Value::Member)), ("t".into(), head_with_tally())];
     TransferChunk { after: Some(member(b"a")), head: None, keys, ..chunk() }
+}
+
+pub(super) fn role_report() -> RoleReport {
+    let (address, demand) = (Some(ClientAddress { host: "node1".to_owned(), port: 6379 }), SentinelDemand::Primary);
+    RoleReport { node: 1, address, is_serving: true, primary: Some(1), term: 7, followers: 2, demand }
 }

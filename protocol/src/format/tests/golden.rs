@@ -10,7 +10,7 @@ use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
 use crate::format::siblings::KeyRecord;
 use crate::format::{
-    FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, report, siblings,
+    FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, report, role, siblings,
     state_transfer,
 };
 use crate::replica::{Protocol, Push, PushAnswer, Statement};
@@ -47,6 +47,7 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);

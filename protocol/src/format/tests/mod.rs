@@ -24,7 +24,7 @@ use strategies::{any_answer, any_base, any_checkpoint, any_op, any_push, any_rej
 type Decode = fn(&[u8]) -> Result<(), FormatError>;
 
 /// Every decoder of frames.
-const DECODERS: [(&str, Decode); 14] = [
+const DECODERS: [(&str, Decode); 15] = [
     ("op", |bytes| op::decode(bytes).map(drop)),
     ("siblings", |bytes| siblings::decode(bytes).map(drop)),
     ("checkpoint", |bytes| checkpoint::decode(bytes).map(drop)),
@@ -36,6 +36,7 @@ const DECODERS: [(&str, Decode); 14] = [
     ("rejection", |bytes| message::decode_rejection(bytes).map(drop)),
     ("report request", |bytes| report::decode_request(bytes).map(drop)),
     ("node report", |bytes| report::decode_report(bytes).map(drop)),
+    ("role report", |bytes| super::role::decode(bytes).map(drop)),
     ("chunk of a state", |bytes| super::state_transfer::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| super::backup::decode_part(bytes).map(drop)),
     ("answer to a chunk", |bytes| super::state_transfer::decode_answer(bytes).map(drop)),

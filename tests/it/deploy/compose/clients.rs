@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 
 use super::cluster::{ALL, Cluster, succeed};
 use crate::support::setting;
@@ -58,7 +58,7 @@ async fn mapped_ports_do_not_serve_replication() {
     let cluster = Cluster::up();
     for node in ALL {
         let before = cluster.status(node).await["vector"].clone();
-        for path in [CALL, TRANSFER_CALL, REPORT_CALL, HELLO_CALL] {
+        for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
             let request = cluster.http.post(cluster.url(node, path));
             let answer = request.header("content-type", "application/cbor").body("x").send().await.unwrap();
             assert_eq!(answer.status().as_u16(), 404, "{path} on node{node}");

@@ -13,6 +13,7 @@ use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has};
 use crate::repo::readme::{GUIDE, README, lines_to_type, run_section};
 use crate::support::{setting, until};
 
+const FAILOVER: &str = include_str!("../../../../docs/failover.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
 const REDIS: &str = include_str!("../../../../docs/redis.md");
 const SECURITY: &str = include_str!("../../../../docs/security.md");
@@ -67,6 +68,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     type_section(GUIDE, walk).await;
     until_jaeger_has("/api/traces?service=node1&operation=PATCH%20%2Fset&limit=20", "\"replicate node0\"").await;
     type_section(REDIS, "## Partitions").await;
+    type_section(FAILOVER, "## Setting it up").await;
     lines_to_type(REDIS, "## Tools").for_each(|line| clone.types(line));
 
     stopped_and_started(&clone);

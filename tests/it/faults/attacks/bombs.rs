@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -171,7 +171,7 @@ fn json() -> Vec<Bomb> {
 fn to_peers() -> Vec<Bomb> {
     let none = Body::Of(String::new());
     let mut bombs = heads(CALL);
-    for path in [CALL, TRANSFER_CALL, REPORT_CALL, HELLO_CALL] {
+    for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
         let post = format!("{}content-type: application/vnd.causeway.replication\r\n", line(&format!("POST {path}")));
         let refused = |name, headers: &str, body| {
             bomb(name, &format!("{post}{headers}\r\n"), body, 401, "peer-not-authenticated")

@@ -1,6 +1,6 @@
 //! A node with a separate peer port refuses the requests of peers at its client port, even if their signature is valid.
 
-use causeway::replication::{HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway::replication::{HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use causeway::security::auth::{RequestSigner, digest};
 use tempfile::TempDir;
 
@@ -28,7 +28,8 @@ async fn client_port_refuses_signed_peer_requests() {
         RequestSigner::new(1, 99).sign(&keyring(SECRET, "causeway"), "POST", HELLO_CALL, None, digest(b"")).unwrap();
     let hello = Caught { path: HELLO_CALL.to_owned(), proof: Some(hello.header().to_owned()), body: Vec::new() };
     let before = node0.api.status().await["vector"].clone();
-    let elsewhere = [TRANSFER_CALL, REPORT_CALL].map(|path| Caught { path: path.to_owned(), ..push.clone() });
+    let elsewhere =
+        [TRANSFER_CALL, REPORT_CALL, ROLE_CALL].map(|path| Caught { path: path.to_owned(), ..push.clone() });
     for request in [&push, &hello].into_iter().chain(&elsewhere) {
         let answer = request.send(&node0.api).await;
         assert_eq!((answer.status, &answer.json()["type"]), (404, &"/problems/not-found".into()), "{}", request.path);

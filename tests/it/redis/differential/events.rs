@@ -14,7 +14,7 @@ async fn events_differ_from_redis_only_as_listed() {
             [format!("config set notify-keyspace-events {rest}"), "config get notify-keyspace-events".into()];
         compare(&mut clients, &commands, false).unwrap();
     }
-    let mut listener = Listener::connect(servers.redis_port);
+    let mut listener = Listener::connect(servers.redis.port);
     listener.client.call("CONFIG SET notify-keyspace-events EAn");
     for (commands, ours, theirs) in CASES {
         assert_eq!(listener.events_of(commands), theirs.unwrap_or(ours), "{commands}");

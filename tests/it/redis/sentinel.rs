@@ -1,0 +1,168 @@
+//! Nodes as Redis Sentinels. tests/redis has the real libraries.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::access::{client_with, node_with};
+use super::client::{Client, encode};
+use super::{RedisNode, with_port};
+use crate::operations::commands::ask;
+use crate::support::cluster::Cluster;
+use crate::support::tokens::issue;
+use crate::support::{free_ports, until};
+
+struct Sentinels {
+    cluster: Cluster,
+    ports: [u16; 3],
+}
+
+impl Sentinels {
+    async fn start() -> Self {
+        let ports: [u16; 3] = free_ports();
+        let advertising = |id, launch| {
+            let port = ports[id as usize];
+            with_port(launch, port).with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
+        };
+        let cluster = Cluster::linked_with(advertising).await;
+        cluster.until_acknowledged().await;
+        Self { cluster, ports }
+    }
+
+    fn client(&self, node: usize) -> Client {
+        Client::connect(self.ports[node])
+    }
+
+    /// Returns the node that `asked` names, unless it names none or closes the connection first.
+    fn named(&self, asked: usize, name: &str) -> Option<usize> {
+        let mut client = self.client(asked);
+        client.send(&encode(&format!("SENTINEL get-master-addr-by-name {name}")));
+        let reply = client.next_reply()?;
+        self.ports.iter().position(|port| reply == json!(["localhost", port.to_string()]))
+    }
+
+    /// Waits until these nodes name the same one of them, which says so itself.
+    async fn until_primary_among(&self, nodes: &[usize]) -> usize {
+        let named = || nodes.iter().map(|node| self.named(*node, "primary")).collect::<Vec<_>>();
+        let agreed = async || {
+            let named = named();
+            let primary =
+                named[0].filter(|primary| nodes.contains(primary) && named.iter().all(|it| *it == named[0]))?;
+            (self.cluster.api(primary).metric("causeway_primary").await == Some(1.0)).then_some(primary)
+        };
+        until(agreed, async || format!("the nodes {nodes:?} name {:?}", named())).await
+    }
+
+    /// Returns a connection that waits for a job.
+    async fn consumer(&self, node: usize) -> Client {
+        let mut client = self.client(node);
+        client.send(&encode("BLPOP jobs 0"));
+        let is_blocked = async || self.client(node).call("INFO clients").as_str()?.find("blocked_clients:1");
+        until(is_blocked, async || "the pop does not wait".into()).await;
+        client
+    }
+
+    fn switch(&self, name: &str, from: usize, to: usize) -> Value {
+        let payload = format!("{name} localhost {} localhost {}", self.ports[from], self.ports[to]);
+        json!(["message", "+switch-master", payload])
+    }
+}
+
+fn others(node: usize) -> Vec<usize> {
+    (0..3).filter(|other| *other != node).collect()
+}
+
+#[tokio::test]
+async fn without_an_address_there_is_only_nearest() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, port) = (node.client(), node.port.to_string());
+    client.expect(
+        "SENTINEL GET-MASTER-ADDR-BY-NAME nearest; sentinel get-master-addr-by-name mymaster; SENTINEL slaves nearest; \
+         SENTINEL sentinels nearest",
+        json!([["127.0.0.1", port], "*-1", [], []]),
+    );
+    let masters = client.call("HELLO 3; SENTINEL masters");
+    assert_eq!(masters, json!([client.call("SENTINEL master nearest")]));
+    assert_eq!(
+        ["name", "ip", "port", "flags"].map(|field| &masters[0][field]),
+        ["nearest", "127.0.0.1", &port, "master"]
+    );
+    client.expect_error("SENTINEL get-master-addr-by-name primary", "CAUSEWAY_REDIS_ADVERTISE");
+    client.expect_error("SENTINEL master mymaster", "'nearest' and 'primary'");
+    client.expect_error("SENTINEL get-master-addr-by-name", "wrong number of arguments");
+    client.expect_error("SENTINEL failover nearest", "unknown subcommand");
+
+    ask(node.launch.port, &["drain", "--wait", "0"]);
+    assert_eq!(client.next_reply(), None);
+    node.client().expect_error("SENTINEL get-master-addr-by-name nearest", "-IDONTKNOW");
+    assert_eq!(node.client().call("SENTINEL masters"), json!([]));
+}
+
+#[tokio::test]
+async fn any_token_hears_sentinel_events_and_none_can_forge_them() {
+    let narrow = issue(&["narrow", "--scope", "read,write", "--prefix", "shop/"]);
+    let wide = issue(&["wide", "--scope", "read,write"]);
+    let (node, _file) = node_with(&[&narrow, &wide]).await;
+    client_with(&node, &narrow).call("SENTINEL masters; SUBSCRIBE +switch-master; PSUBSCRIBE [-+]sdown");
+    client_with(&node, &narrow).expect_error("PSUBSCRIBE +*", "-NOPERM");
+    client_with(&node, &wide).expect_error("PUBLISH +switch-master forged", "reserved");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn primary_moves_after_a_crash_or_a_stop_and_stays() {
+    let mut sentinels = Sentinels::start().await;
+    for signal in [Signal::KILL, Signal::TERM] {
+        let old = sentinels.until_primary_among(&[0, 1, 2]).await;
+        let mut listener = sentinels.client(others(old)[0]);
+        listener.call("SUBSCRIBE +switch-master");
+        sentinels.cluster.nodes[old].signal(signal);
+        sentinels.cluster.nodes[old].ended().await;
+        let new = sentinels.until_primary_among(&others(old)).await;
+        assert_eq!(listener.reply(), sentinels.switch("primary", old, new));
+
+        sentinels.cluster.nodes[old] = sentinels.cluster.launches[old].start_ready().await;
+        assert_eq!(sentinels.until_primary_among(&[0, 1, 2]).await, new);
+        assert_eq!(sentinels.named(old, "nearest"), Some(old));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_side_has_a_primary_and_the_loser_sends_its_clients_away() {
+    let sentinels = Sentinels::start().await;
+    let old = sentinels.until_primary_among(&[0, 1, 2]).await;
+    let (mut consumer, mut listener) = (sentinels.consumer(old).await, sentinels.client(old));
+    listener.call("SUBSCRIBE +switch-master");
+    sentinels.cluster.cut_off(old);
+    let new = sentinels.until_primary_among(&others(old)).await;
+    let mut winner = sentinels.client(new);
+    let alone = async || (sentinels.client(old).call("SENTINEL sentinels primary") == json!([])).then_some(());
+    until(alone, async || "the old primary still counts its peers".into()).await;
+    assert_eq!(["primary", "nearest"].map(|name| sentinels.named(old, name)), [Some(old); 2]);
+
+    sentinels.cluster.heal();
+    assert_eq!(consumer.next_reply(), None);
+    assert_eq!(listener.reply(), sentinels.switch("primary", old, new));
+    assert_eq!(sentinels.until_primary_among(&[0, 1, 2]).await, new);
+    assert_eq!(winner.call("PING"), "+PONG");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn draining_node_names_a_peer_and_sends_its_clients_there() {
+    let sentinels = Sentinels::start().await;
+    let primary = sentinels.until_primary_among(&[0, 1, 2]).await;
+    let node = others(primary)[0];
+    let knows_peers = async || sentinels.client(node).call("SENTINEL sentinels nearest").get(1).cloned();
+    assert_eq!(until(knows_peers, async || "a peer is not listed".into()).await[9], "sentinel");
+    let (mut consumer, mut listener) = (sentinels.consumer(node).await, sentinels.client(node));
+    listener.call("SUBSCRIBE +switch-master");
+
+    sentinels.cluster.nodes[node].drain();
+    assert_eq!(consumer.next_reply(), None);
+    let substitute = sentinels.named(node, "nearest").filter(|named| *named != node).unwrap();
+    assert_eq!(listener.reply(), sentinels.switch("nearest", node, substitute));
+    assert_eq!(sentinels.cluster.api(node).metric(r#"causeway_service_state{state="draining"}"#).await, Some(1.0));
+
+    ask(sentinels.cluster.launches[node].port, &["drain", "--undo"]).printed();
+    assert_eq!(listener.reply(), sentinels.switch("nearest", substitute, node));
+    sentinels.cluster.nodes[primary].drain();
+    sentinels.until_primary_among(&others(primary)).await;
+}

@@ -1,0 +1,42 @@
+//! A real Redis.
+
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+
+use super::client::Client;
+use crate::support::{free_ports, until};
+
+/// An empty `redis-server` 7.0, which ends when this is dropped.
+pub(super) struct RealRedis {
+    pub(super) port: u16,
+    process: Child,
+    _directory: TempDir,
+}
+
+impl RealRedis {
+    pub(super) async fn start(options: &[&str]) -> Self {
+        let version = Command::new("redis-server").arg("--version").output();
+        let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."));
+        assert!(is_known, "this test needs redis-server 7.0");
+        let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).args(options);
+        let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
+        let redis = Self { port, process, _directory: directory };
+        until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
+        redis
+    }
+
+    pub(super) fn client(&self) -> Client {
+        Client::connect(self.port)
+    }
+}
+
+impl Drop for RealRedis {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
