@@ -59,6 +59,7 @@ step_conformance() {
 
 step_metrics() {
   command -v promtool >/dev/null || PATH=$PATH:$(tests/debian-next promtool)/usr/bin
+  command -v prometheus >/dev/null || PATH=$PATH:$(tests/debian-next prometheus)/usr/bin
   need_static_binary
   start_nodes 2
   curl -fsS -X PATCH "${urls[0]}/set" -H 'Content-Type: application/json' -d '{"values":{"k":"v"}}' >/dev/null
@@ -69,6 +70,8 @@ step_metrics() {
   promtool check config deploy/prometheus/prometheus.yml
   promtool check rules deploy/prometheus/alerts.yml
   promtool test rules deploy/prometheus/alerts-test.yml
+  need_python python clients/python/requirements.txt
+  CAUSEWAY_BINARY=$binary check_python tests/dashboard
 }
 
 step_upgrades() {
