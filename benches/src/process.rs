@@ -78,6 +78,20 @@ impl Process {
         Ok(())
     }
 
+    /// Waits until the process has ended with success. Returns its peak of memory in bytes, as last seen before the end.
+    pub fn finish(mut self, limit: Duration) -> Result<u64> {
+        let (began, mut peak) = (Instant::now(), 0);
+        loop {
+            if let Some(status) = self.child.try_wait()? {
+                ensure!(status.success(), "{} ended with {status}:\n{}", self.name, self.last_lines());
+                return Ok(peak);
+            }
+            ensure!(began.elapsed() < limit, "{} doesn't end in time:\n{}", self.name, self.last_lines());
+            peak = memory(self.id()).map_or(peak, |memory| memory.peak);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
     fn last_lines(&self) -> String {
         let log = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();

@@ -4,7 +4,9 @@ mod attacks;
 mod authentication;
 mod catch_up;
 mod collections;
+mod copy;
 mod expiry;
+mod failover;
 mod fan_out;
 mod keys;
 mod latency;
@@ -57,6 +59,12 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "latency", about: "from acknowledgement to visible on another node", run: latency::run_all },
     Scenario { name: "catch-up", about: "a node that was away gets what it missed", run: catch_up::run_all },
     Scenario { name: "transfer", about: "the same, when it missed more than logs go back", run: transfer::run_all },
+    Scenario {
+        name: "failover",
+        about: "a killed server and a partition, beside Valkey with Sentinel",
+        run: failover::run_all,
+    },
+    Scenario { name: "copy", about: "a million keys from Valkey to a node, and back", run: copy::run_all },
     Scenario { name: "fan-out", about: "what an op costs with 3 to 50 nodes, and idle nodes", run: fan_out::run_all },
     Scenario {
         name: "keys",

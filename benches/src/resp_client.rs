@@ -1,0 +1,55 @@
+//! A blocking client of the Redis protocol that returns whole replies. The load generator has its own client.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+use crate::systems::redis::encode;
+
+/// A connection. After an error, it must not be used again.
+pub struct RespClient(BufReader<TcpStream>);
+
+impl RespClient {
+    /// `timeout` limits the connect, and each read and write.
+    pub fn connect(address: SocketAddr, timeout: Duration) -> Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
+        stream.set_nodelay(true)?;
+        Ok(Self(BufReader::new(stream)))
+    }
+
+    /// Sends a command, whose words are separated by spaces. An error reply is an error.
+    pub fn call(&mut self, command: &str) -> Result<Value> {
+        self.0.get_mut().write_all(encode(command).as_bytes())?;
+        self.reply()
+    }
+
+    /// Sends all commands at once, and then reads their replies.
+    pub fn pipeline(&mut self, commands: &[String]) -> Result<Vec<Value>> {
+        let bytes: String = commands.iter().map(|command| encode(command)).collect();
+        self.0.get_mut().write_all(bytes.as_bytes())?;
+        commands.iter().map(|_| self.reply()).collect()
+    }
+
+    fn reply(&mut self) -> Result<Value> {
+        let mut line = String::new();
+        self.0.read_line(&mut line)?;
+        ensure!(line.ends_with("\r\n"), "the server closed the connection");
+        Ok(match line.trim_end().split_at_checked(1).context("an empty reply")? {
+            ("$" | "*", "-1") => Value::Null,
+            ("+", text) => text.into(),
+            (":", number) => number.parse::<i64>()?.into(),
+            ("*", count) => (0..count.parse::<usize>()?).map(|_| self.reply()).collect::<Result<_>>()?,
+            ("$", length) => {
+                let mut bytes = vec![0; length.parse::<usize>()? + 2];
+                self.0.read_exact(&mut bytes)?;
+                std::str::from_utf8(&bytes[..bytes.len() - 2])?.into()
+            }
+            _ => bail!("the server answers {}", line.trim_end()),
+        })
+    }
+}

@@ -1,0 +1,126 @@
+//! `causeway copy` moves keys of all types from Valkey or Redis to a node, and from there to a second server. Both servers
+//! must then hold the same.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::bench::Bench;
+use crate::comparison::settle;
+use crate::process::{PATIENCE, Process, free_ports, memory};
+use crate::report::Row;
+use crate::resp_client::RespClient;
+use crate::systems::causeway::Launch;
+use crate::systems::installed;
+
+const MIB: f64 = 1024.0 * 1024.0;
+const MAX_COPY: Duration = Duration::from_secs(1800);
+/// The number of keys in a pipeline. A database has whole batches.
+const BATCH: u64 = 200;
+const SMALL_ELEMENTS: u64 = 5;
+/// The first ten keys have the types in their usual shares, so four of them are collections.
+const LARGE_KEYS: u64 = 10;
+
+pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+    let Some(program) = installed("valkey-server").or_else(|| installed("redis-server")) else { return Ok(()) };
+    let (keys, large_elements) = (bench.keys(), bench.size(100_000, 3_000));
+    let source = MemoryServer::start(&program, &bench.directory()?)?;
+    let mut client = connect(source.port)?;
+    for first in (0..keys).step_by(BATCH as usize) {
+        client.pipeline(&batch(first, |number| writes(number, large_elements)))?;
+    }
+    let mut rows = [Row::new("to the node"), Row::new("from the node")];
+    for _ in 0..bench.options.rounds {
+        let (launch, redis_port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
+        let node = launch.start(&bench.options.binary)?;
+        let target = MemoryServer::start(&program, &bench.directory()?)?;
+        for (row, (from, to)) in rows.iter_mut().zip([(source.port, redis_port), (redis_port, target.port)]) {
+            copy(bench, from, to, row)?;
+            settle(bench, &[node.process.id()])?;
+            row.add("node's peak MiB so far", memory(node.process.id())?.peak as f64 / MIB);
+        }
+        compare(source.port, target.port, keys)?;
+    }
+    bench.report.add(&format!("{keys} keys of all types, four of them with {large_elements} elements"), rows.into());
+    Ok(())
+}
+
+/// A server that keeps its keys only in memory, and allows `DEBUG`.
+struct MemoryServer {
+    _process: Process,
+    port: u16,
+}
+
+impl MemoryServer {
+    fn start(program: &Path, directory: &Path) -> Result<Self> {
+        let port = free_ports(1)?[0];
+        let mut command = Command::new(program);
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
+        let mut process = Process::start("server", directory, command.args(["--enable-debug-command", "yes"]))?;
+        process.until("ready", || connect(port).is_ok())?;
+        Ok(Self { _process: process, port })
+    }
+}
+
+fn connect(port: u16) -> Result<RespClient> {
+    RespClient::connect((Ipv4Addr::LOCALHOST, port).into(), PATIENCE)
+}
+
+fn key(number: u64) -> String {
+    format!("key{number:09}")
+}
+
+/// The commands for the keys of a batch, after a `SELECT`. Every fifth batch is in database 1.
+fn batch(first: u64, commands: impl Fn(u64) -> Vec<String>) -> Vec<String> {
+    let select = format!("SELECT {}", u8::from(first / BATCH % 5 == 4));
+    [select].into_iter().chain((first..first + BATCH).flat_map(commands)).collect()
+}
+
+/// The commands that create a key. Of ten keys, four are strings and two are counters. Every seventh key has an expiry.
+fn writes(number: u64, large_elements: u64) -> Vec<String> {
+    let (key, count) = (key(number), if number < LARGE_KEYS { large_elements } else { SMALL_ELEMENTS });
+    let elements = |element: fn(u64) -> String| (number..number + count).map(element).collect::<String>();
+    let write = match number % 10 {
+        0 => format!("HSET {key}{}", elements(|n| format!(" field{n} {n:032}"))),
+        1 => format!("SADD {key}{}", elements(|n| format!(" member{n}"))),
+        2 => format!("ZADD {key}{}", elements(|n| format!(" {} member{n}", n as f64 / 7.0 - 1000.0))),
+        3 => format!("RPUSH {key}{}", elements(|n| format!(" {n:032}"))),
+        4 | 5 => format!("INCRBY {key} {}", number as i64 - 1000),
+        _ => format!("SET {key} {number:028}\0\r\nv"),
+    };
+    let expiry = number.is_multiple_of(7).then(|| format!("PEXPIRE {key} {}", 86_400_000 + number));
+    [write].into_iter().chain(expiry).collect()
+}
+
+/// Runs `causeway copy` between two ports, and adds its speed and its memory to a row.
+fn copy(bench: &mut Bench, from: u16, to: u16, row: &mut Row) -> Result<()> {
+    let mut command = Command::new(std::fs::canonicalize(&bench.options.binary)?);
+    command.arg("copy").args([from, to].map(|port| format!("redis://127.0.0.1:{port}")));
+    let (directory, began) = (bench.directory()?, Instant::now());
+    let peak = Process::start("copy", &directory, &command)?.finish(MAX_COPY)?;
+    let seconds = began.elapsed().as_secs_f64();
+    row.add("keys/s", bench.keys() as f64 / seconds);
+    row.add("s", seconds);
+    row.add("command's peak MiB", peak as f64 / MIB);
+    Ok(())
+}
+
+/// Compares the value and the expiry of each key, and then a digest of all databases, which finds additional keys.
+fn compare(source: u16, target: u16, keys: u64) -> Result<()> {
+    let (mut source, mut target) = (connect(source)?, connect(target)?);
+    let reads = |number| ["DEBUG DIGEST-VALUE", "PEXPIRETIME"].map(|read| format!("{read} {}", key(number))).to_vec();
+    for first in (0..keys).step_by(BATCH as usize) {
+        let commands = batch(first, reads);
+        let replies = source.pipeline(&commands)?.into_iter().zip(target.pipeline(&commands)?);
+        for (command, (original, copied)) in commands.iter().zip(replies) {
+            ensure!(original != -2, "{command}: the source lacks the key");
+            ensure!(original == copied, "{command} is {original} at the source, and {copied} after the copies");
+        }
+    }
+    let [original, copied] = [source, target].map(|mut server| server.call("DEBUG DIGEST").context("DEBUG DIGEST"));
+    ensure!(original? == copied?, "the target has keys that the source lacks");
+    Ok(())
+}
