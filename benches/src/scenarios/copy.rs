@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
 use crate::comparison::settle;
@@ -21,12 +21,13 @@ const MAX_COPY: Duration = Duration::from_secs(1800);
 /// The number of keys in a pipeline. A database has whole batches.
 const BATCH: u64 = 200;
 const SMALL_ELEMENTS: u64 = 5;
-/// The first ten keys have the types in their usual shares, so four of them are collections.
+/// The collections among the first keys are large: one of each type.
 const LARGE_KEYS: u64 = 10;
 
 pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     let Some(program) = installed("valkey-server").or_else(|| installed("redis-server")) else { return Ok(()) };
-    let (keys, large_elements) = (bench.keys(), bench.size(100_000, 3_000));
+    let keys = bench.keys().min(bench.options.keys).next_multiple_of(BATCH);
+    let large_elements = bench.size(100_000, 1_500);
     let source = MemoryServer::start(&program, &bench.directory()?)?;
     let mut client = connect(source.port)?;
     for first in (0..keys).step_by(BATCH as usize) {
@@ -38,7 +39,10 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
         let node = launch.start(&bench.options.binary)?;
         let target = MemoryServer::start(&program, &bench.directory()?)?;
         for (row, (from, to)) in rows.iter_mut().zip([(source.port, redis_port), (redis_port, target.port)]) {
-            copy(bench, from, to, row)?;
+            let began = Instant::now();
+            let peak = copy(bench, from, to)?;
+            row.add("keys/s", keys as f64 / began.elapsed().as_secs_f64());
+            row.add("command's peak MiB", peak as f64 / MIB);
             settle(bench, &[node.process.id()])?;
             row.add("node's peak MiB so far", memory(node.process.id())?.peak as f64 / MIB);
         }
@@ -95,17 +99,11 @@ fn writes(number: u64, large_elements: u64) -> Vec<String> {
     [write].into_iter().chain(expiry).collect()
 }
 
-/// Runs `causeway copy` between two ports, and adds its speed and its memory to a row.
-fn copy(bench: &mut Bench, from: u16, to: u16, row: &mut Row) -> Result<()> {
+/// Runs `causeway copy` between two ports, and returns its peak of memory in bytes.
+fn copy(bench: &mut Bench, from: u16, to: u16) -> Result<u64> {
     let mut command = Command::new(std::fs::canonicalize(&bench.options.binary)?);
     command.arg("copy").args([from, to].map(|port| format!("redis://127.0.0.1:{port}")));
-    let (directory, began) = (bench.directory()?, Instant::now());
-    let peak = Process::start("copy", &directory, &command)?.finish(MAX_COPY)?;
-    let seconds = began.elapsed().as_secs_f64();
-    row.add("keys/s", bench.keys() as f64 / seconds);
-    row.add("s", seconds);
-    row.add("command's peak MiB", peak as f64 / MIB);
-    Ok(())
+    Process::start("copy", &bench.directory()?, &command)?.finish(MAX_COPY)
 }
 
 /// Compares the value and the expiry of each key, and then a digest of all databases, which finds additional keys.
@@ -120,7 +118,7 @@ fn compare(source: u16, target: u16, keys: u64) -> Result<()> {
             ensure!(original == copied, "{command} is {original} at the source, and {copied} after the copies");
         }
     }
-    let [original, copied] = [source, target].map(|mut server| server.call("DEBUG DIGEST").context("DEBUG DIGEST"));
+    let [original, copied] = [source, target].map(|mut server| server.call("DEBUG DIGEST"));
     ensure!(original? == copied?, "the target has keys that the source lacks");
     Ok(())
 }
