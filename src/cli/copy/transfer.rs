@@ -14,8 +14,8 @@ use crate::cli::output::{escaped_bytes, shown_bytes};
 
 const FIRST_BATCH_KEYS: usize = 16;
 const FIRST_PAGE_ELEMENTS: usize = 256;
-/// The most keys of a batch, and the most elements of a page.
-const MAX_COUNT: usize = 2_048;
+/// The most keys or elements that one scan asks for.
+const MAX_SCAN_COUNT: usize = 2_048;
 /// The budget for a single element: a field and a value of the greatest size that Redis allows.
 const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 
@@ -65,7 +65,7 @@ impl Transfer {
                 }
             };
             next = take_cursor(&mut keys).map_err(CommandError::Failed)?;
-            count = resized(count, self.copy_batch(&keys).await?);
+            count = resized(count, self.copy_batch(&keys).await?).min(MAX_SCAN_COUNT);
         }
         Ok(())
     }
@@ -144,7 +144,10 @@ impl Transfer {
                 *has_written = true;
             }
             let Some(position) = page.next else { return Ok(Ok(*has_written)) };
-            request = PageRequest { position, count: resized(request.count, self.source.reply_bytes), ..request };
+            // A server walks to each page of a list from one of its ends, so these pages should be few.
+            let most = if request.key_type == KeyType::List { usize::MAX } else { MAX_SCAN_COUNT };
+            let count = resized(request.count, self.source.reply_bytes).min(most);
+            request = PageRequest { position, count, ..request };
             self.progress.show();
         }
     }
@@ -196,5 +199,5 @@ fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()> {
 
 /// Returns how many keys or elements to ask for next, after `count` of them had this size.
 fn resized(count: usize, bytes: usize) -> usize {
-    (count * (REPLY_BYTES / 4) / bytes.max(1)).clamp(1, MAX_COUNT.min(2 * count))
+    (count * (REPLY_BYTES / 4) / bytes.max(1)).clamp(1, 2 * count)
 }
