@@ -71,8 +71,8 @@ mod tests {
 
     #[test]
     fn urls_are_read_as_redis_tools_read_them() {
-        let cases: [(&str, &str, bool, &[&str], Option<u64>); 6] = [
-            ("redis://old", "old:6379", false, &[], None),
+        let cases = [
+            ("redis://old", "old:6379", false, &[][..], None),
             (" 'REDISS://:p%2Fw@old:6380/' ", "old:6380", true, &["p/w"], None),
             ("redis://shop:p@w@[::1]:1/15", "[::1]:1", false, &["shop", "p@w"], Some(15)),
             ("valkeys://pw@10.0.0.1/0", "10.0.0.1:6379", true, &["pw"], Some(0)),
@@ -82,7 +82,7 @@ mod tests {
         for (url, shown, is_tls, credentials, database) in cases {
             let address = ServerAddress::parse("FROM", url, None).unwrap();
             assert_eq!((&*address.to_string(), address.is_tls, address.database), (shown, is_tls, database));
-            assert_eq!(address.credentials, credentials.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
+            assert_eq!(address.credentials, credentials.iter().map(|word: &&str| word.as_bytes()).collect::<Vec<_>>());
         }
     }
 

@@ -76,6 +76,7 @@ pub(super) struct RedisClient {
     writer: Box<dyn AsyncWrite + Unpin>,
     /// The size of the replies of the last pipeline, including the skipped ones.
     pub(super) reply_bytes: usize,
+    has_answered: bool,
 }
 
 impl RedisClient {
@@ -84,6 +85,9 @@ impl RedisClient {
         ca_file: Option<&Path>,
         identity: Option<&CertifiedIdentity>,
     ) -> Result<Self, CommandError> {
+        if ca_file.is_some() && !address.is_tls {
+            return Err(CommandError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
+        }
         let tls = address.is_tls.then(|| tls_connector(ca_file, identity)).transpose()?;
         let greeted = async {
             let mut client = Self::open(address, tls).await.map_err(|error| failed(address, error))?;
@@ -108,13 +112,20 @@ impl RedisClient {
     fn over(address: &ServerAddress, stream: impl AsyncRead + AsyncWrite + 'static) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         let reader = BufReader::with_capacity(64 << 10, Box::new(reader) as Box<dyn AsyncRead + Unpin>);
-        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0 }
+        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, has_answered: false }
     }
 
     /// Sends one command that must succeed.
     pub(super) async fn require(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, CommandError> {
         let reply = self.call(Commands::of(words)).await?.remove(0);
         reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
+    }
+
+    /// Sends one command about a key that need not exist. A master of a Redis Cluster may not have its slot, and then
+    /// the reply is empty.
+    pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CommandError> {
+        let reply = self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0);
+        Ok(reply.or_else(|why| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) }))
     }
 
     /// Returns one reply for each command.
@@ -124,7 +135,15 @@ impl RedisClient {
 
     /// Like [`Self::call`]. A reply that would bring the memory of all over `budget` is skipped, and becomes an error.
     pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CommandError> {
-        let Self { name, reader, writer, reply_bytes } = self;
+        let replies = self.exchange(commands, budget).await?;
+        match replies.iter().filter_map(|reply| reply.as_ref().err()).find(|why| has_code(why, &FATAL_CODES)) {
+            Some(why) => Err(failed(&self.name, why)),
+            None => Ok(replies),
+        }
+    }
+
+    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CommandError> {
+        let Self { name, reader, writer, reply_bytes, has_answered } = self;
         // A server may stop reading until its replies are read, so both happen at once.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
@@ -138,16 +157,18 @@ impl RedisClient {
             }
             Ok(replies)
         };
-        let replies = match timeout(PIPELINE_TIMEOUT, async { tokio::try_join!(send, receive) }).await {
-            Ok(exchanged) => exchanged.map_err(|error| failed(&name, error))?.1,
-            Err(_) => return Err(failed(name, format_args!("no answer within {PIPELINE_TIMEOUT:?}"))),
-        };
-        let is_fatal = |why: &&String| why.split(' ').next().is_some_and(|code| FATAL_CODES.contains(&code));
-        match replies.iter().filter_map(|reply| reply.as_ref().err()).find(is_fatal) {
-            Some(why) => Err(failed(name, why)),
-            None => Ok(replies),
+        let exchanged = timeout(PIPELINE_TIMEOUT, async { tokio::try_join!(send, receive) }).await;
+        let hint = if std::mem::replace(has_answered, true) { "" } else { "; if its port speaks TLS, use rediss://" };
+        match exchanged {
+            Ok(Ok(((), replies))) => Ok(replies),
+            Ok(Err(error)) => Err(failed(name, format_args!("{error}{hint}"))),
+            Err(_) => Err(failed(name, format_args!("no answer within {PIPELINE_TIMEOUT:?}"))),
         }
     }
+}
+
+fn has_code(error: &str, codes: &[&str]) -> bool {
+    error.split(' ').next().is_some_and(|code| codes.contains(&code))
 }
 
 fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CommandError {
@@ -167,17 +188,14 @@ fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -
 
 /// Returns a reply and its size in memory. A reply of more than `room` is skipped.
 async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(Reply, usize)> {
-    let closed = || io::Error::other("the server closed the connection; if its port speaks TLS, use rediss://");
-    let foreign = || io::Error::other("the server does not speak the Redis protocol; with TLS, use rediss://");
+    let foreign = || io::Error::other("the server does not speak the Redis protocol");
     let (mut items, mut error, mut bytes, mut missing, mut line) = (Vec::new(), None, 0_usize, 1_usize, Vec::new());
     while missing > 0 {
         missing -= 1;
         line.clear();
-        match reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
-            Ok(0) => return Err(closed()),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Err(closed()),
-            read => read?,
-        };
+        if reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? == 0 {
+            return Err(io::Error::other("the server closed the connection"));
+        }
         let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(foreign()) };
         let length = || str::from_utf8(text).ok().and_then(|text| text.parse::<u32>().ok()).ok_or_else(foreign);
         match kind {

@@ -62,13 +62,13 @@ struct Database {
 pub(super) async fn run(copy: &CopyArgs) -> Result<(), CommandError> {
     let from = ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref())?;
     let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref())?;
-    if from.database.is_none() && to.database.is_some_and(|index| index > 0) {
+    if from.database.is_none() && to.database.is_some() {
         return Err(CommandError::Usage("TO names a database, so FROM must name one, too".to_owned()));
     }
     let identity = identity(copy)?;
     let mut source = RedisClient::connect(&from, copy.from_ca_file.as_deref(), identity.as_ref()).await?;
     let target = RedisClient::connect(&to, copy.to_ca_file.as_deref(), identity.as_ref()).await?;
-    let mut databases = databases(&mut source).await?;
+    let mut databases = databases(&mut source, from.database.unwrap_or(0)).await?;
     if let Some(index) = from.database {
         databases.retain(|database| database.index == index);
         databases.iter_mut().for_each(|database| database.target = to.database.unwrap_or(index));
@@ -102,9 +102,11 @@ fn identity(copy: &CopyArgs) -> Result<Option<CertifiedIdentity>, CommandError> 
 }
 
 /// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
-async fn databases(source: &mut RedisClient) -> Result<Vec<Database>, CommandError> {
-    // A node that has just started lists its databases only when it has counted their keys. `DBSIZE` waits for that.
-    source.call(Commands::of(&[b"DBSIZE"])).await?;
+async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>, CommandError> {
+    // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
+    // waits for the first, and fails without the second.
+    source.require(&[b"SELECT", first.to_string().as_bytes()]).await?;
+    source.require(&[b"DBSIZE"]).await?;
     let info = source.require(&[b"INFO", b"keyspace"]).await?.concat();
     let database = |line: &str| {
         let (index, fields) = line.strip_prefix("db")?.split_once(':')?;
@@ -125,9 +127,9 @@ async fn check_separate(Transfer { source, target, .. }: &mut Transfer) -> Resul
     target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
     // Gives the key half a second to reach all replicas.
     target.call(Commands::of(&[b"WAIT", b"1000", b"500"])).await?;
-    let is_shared = source.require(&[b"EXISTS", key.as_bytes()]).await? == [b"1"];
+    let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
     target.require(&[b"DEL", key.as_bytes()]).await?;
-    match is_shared {
+    match found.map_err(|why| CommandError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
         true => Err(CommandError::Usage("FROM and TO hold the same data: a write to TO appears at FROM".to_owned())),
         false => Ok(()),
     }

@@ -40,7 +40,7 @@ impl Transfer {
         target: RedisClient,
         progress: Progress,
     ) -> Result<Self, CommandError> {
-        let tells_expiry_time = source.call(Commands::of(&[b"PEXPIRETIME", b"any"])).await?[0].is_ok();
+        let tells_expiry_time = source.probe(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
         Ok(Self { source, target, progress, tells_expiry_time, database: 0 })
     }
 

@@ -35,6 +35,12 @@ pub struct Directory {
     pub dismissals: u64,
 }
 
+impl Directory {
+    fn shares_address(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| self.peers.contains(own))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Primary {
     pub node: NodeId,
@@ -97,6 +103,11 @@ impl NodeHandle {
         }
         self.shared.roles.directory.send_if_modified(|published| {
             let is_new = *published != choice.directory;
+            if choice.directory.shares_address() && !published.shares_address() {
+                tracing::warn!(
+                    "a peer has the same CAUSEWAY_REDIS_ADVERTISE, so clients get the wrong node: give each its own"
+                );
+            }
             published.clone_from(&choice.directory);
             is_new
         });

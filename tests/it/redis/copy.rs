@@ -6,15 +6,16 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::access::{client_with, node_with};
 use super::client::{BINARY, Client, EMPTY};
 use super::server::RealRedis;
 use super::{RedisNode, cluster, expect_everywhere};
 use crate::operations::commands::Run;
 use crate::repo::readme::lines_to_type;
 use crate::support::authority::{Authority, TlsFiles};
-use crate::support::free_ports;
 use crate::support::process::causeway;
 use crate::support::tokens::{self, issue};
+use crate::support::{free_ports, until};
 
 const MOVING: &str = include_str!("../../../docs/moving.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
@@ -146,9 +147,37 @@ async fn passwords_and_certificates_are_used_on_both_sides() {
     let wrong = with(&[&source.replace("p%2Fw", "hush"), &target]).failed(3);
     assert!(wrong.contains("WRONGPASS") && !wrong.contains("hush"), "{wrong}");
     assert!(with(&[&source, &target]).failed(3).contains("NOAUTH"));
-    assert!(with(&[&source, &url(node.port)]).failed(3).contains("rediss://"));
-    assert!(with(&[&url(tls_port), &target]).failed(3).contains("rediss://"));
+    assert!(with(&[&source, &url(node.port)]).failed(2).contains("no TLS"));
+    for port in [tls_port, node.port] {
+        assert!(copy(port, port).failed(3).contains("rediss://"));
+    }
     assert!(copy_with(&[&source, &target]).failed(3).contains("--from-ca-file"));
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn master_of_a_redis_cluster_is_a_source() {
+    let [bus, other_bus] = free_ports().map(|port| port.to_string());
+    let start = async |bus| RealRedis::start(&["--cluster-enabled", "yes", "--cluster-port", bus]).await;
+    let (master, other, node) = (start(&bus).await, start(&other_bus).await, RedisNode::start(&[]).await);
+    // The master has only the slot of the key `b`, so it sends the command's probes elsewhere.
+    other.client().call("CLUSTER ADDSLOTSRANGE 0 3299 3301 16383");
+    master.client().call(&format!("CLUSTER ADDSLOTS 3300; CLUSTER MEET 127.0.0.1 {} {other_bus}", other.port));
+    let written = async || (master.client().pipeline(&format!("SET b v PXAT {END}")) == ["+OK"]).then_some(());
+    until(written, async || "the cluster does not form".into()).await;
+    copy(master.port, node.port).printed();
+    node.client().expect("KEYS *; PEXPIRETIME b", json!([["b"], END]));
+}
+
+#[tokio::test]
+async fn source_that_hides_keys_is_no_empty_source() {
+    let narrow = issue(&["narrow", "--scope", "read,write", "--prefix", "db1/"]);
+    let ((from, _file), to) = (node_with(&[&narrow]).await, RedisNode::start(&[]).await);
+    client_with(&from, &narrow).call("SELECT 1; SET k v");
+    let (from, to) = (format!("redis://:{}@127.0.0.1:{}", narrow.token, from.port), url(to.port));
+    assert!(copy_with(&[&from, &to]).failed(3).contains("NOPERM"));
+    assert!(copy_with(&[&format!("{from}/99"), &to]).failed(3).contains("out of range"));
+    assert!(copy_with(&[&format!("{from}/1"), &to]).printed().starts_with("copied 1 key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

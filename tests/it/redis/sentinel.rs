@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
 use super::client::{Client, encode};
-use super::{RedisNode, with_port};
+use super::{RedisNode, cluster, with_port};
 use crate::operations::commands::ask;
 use crate::support::cluster::Cluster;
 use crate::support::tokens::issue;
@@ -165,4 +165,11 @@ async fn draining_node_names_a_peer_and_sends_its_clients_there() {
     assert_eq!(listener.reply(), sentinels.switch("nearest", substitute, node));
     sentinels.cluster.nodes[primary].drain();
     sentinels.until_primary_among(&others(primary)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_with_one_address_warn_once() {
+    let (cluster, _) = cluster(&[("CAUSEWAY_REDIS_ADVERTISE", "same:6379")]).await;
+    let warnings = || cluster.nodes[0].log().matches("the same CAUSEWAY_REDIS_ADVERTISE").count();
+    assert_eq!(until(async || Some(warnings()).filter(|count| *count > 0), async || "no warning".into()).await, 1);
 }
