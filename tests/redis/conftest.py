@@ -1,11 +1,30 @@
 from collections.abc import Iterator
+from hashlib import sha256
+from secrets import token_urlsafe
 
 import pytest
 
 from nodes import Cluster
+from support import Tokens
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with Cluster(tmp_path_factory.mktemp("nodes"), linked=True) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def tokens() -> Tokens:
+    return Tokens(*(f"causeway_{token_urlsafe()}" for _ in Tokens._fields))
+
+
+@pytest.fixture(scope="module")
+def guarded(tokens: Tokens, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster that requires tokens."""
+    directory = tmp_path_factory.mktemp("guarded")
+    rights = ["admin read,status,admin *", "all read,write *", "shop read,write shop/"]
+    lines = (f"{line} {sha256(token.encode()).hexdigest()}\n" for line, token in zip(rights, tokens, strict=True))
+    (directory / "tokens").write_text("".join(lines))
+    with Cluster(directory, linked=True, CAUSEWAY_TOKENS_FILE=f"{directory}/tokens").with_token(tokens.admin) as nodes:
+        yield nodes

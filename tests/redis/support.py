@@ -7,10 +7,11 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
 
 import httpx
 
@@ -26,6 +27,12 @@ FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
 NODE = "node {name} {port}"
 
 
+class Tokens(NamedTuple):
+    admin: str
+    all_keys: str
+    prefix: str
+
+
 def kit_python() -> str:
     """Returns the interpreter that has the libraries of the Python kit."""
     return os.environ["CAUSEWAY_TEST_KIT_PYTHON"]
@@ -36,12 +43,17 @@ def apps_python() -> str:
     return os.environ["CAUSEWAY_TEST_APPS_PYTHON"]
 
 
-def documented(page: str, heading: str, node: Node) -> str:
-    """Returns the first code block below a heading, with the port of this node."""
+def documented(page: str, heading: str, *ports: int) -> str:
+    """Returns the first code block below a heading, with these ports in the place of 6390, 6391 and so on."""
     section = (ROOT / "docs" / page).read_text().split(f"# {heading}\n")[1]
     block = section.split("```")[1].partition("\n")[2]
     assert "6390" in block
-    return block.replace("6390", str(node.redis_port))
+    return re.sub(r"\b639(\d)\b", lambda port: str(ports[int(port[1])]), block)
+
+
+@cache
+def has_node_20() -> bool:
+    return int(output_of("node", "--print", "parseInt(process.versions.node)")) >= 20
 
 
 def output_of(*command: str, stdin: bytes = b"") -> bytes:
@@ -53,6 +65,23 @@ def output_of(*command: str, stdin: bytes = b"") -> bytes:
 
 def ask(node: Node, *arguments: str, tool: str = "redis-cli", stdin: bytes = b"") -> str:
     return output_of(tool, "-p", str(node.redis_port), *arguments, stdin=stdin).decode().strip()
+
+
+def ask_port(port: int, *arguments: str, token: str = "") -> str:
+    login = ["--no-auth-warning", "--pass", token] if token else []
+    return output_of("redis-cli", "-p", str(port), *login, *arguments).decode().strip()
+
+
+def primary_first(cluster: Cluster, token: str = "") -> list[Node]:
+    """Waits until all nodes name the same primary. Returns the nodes, beginning with that one."""
+
+    def agreed() -> str | None:
+        question = ("SENTINEL", "get-master-addr-by-name", "primary")
+        answers = {ask_port(node.redis_port, *question, token=token) for node in cluster.nodes}
+        return answer if len(answers) == 1 and (answer := answers.pop()).startswith("127.0.0.1") else None
+
+    port = int(until(agreed).split()[1])
+    return sorted(cluster.nodes, key=lambda node: node.redis_port != port)
 
 
 @contextmanager
@@ -87,20 +116,20 @@ def needing(command: str, node: Node) -> Iterator[int]:
         assert f"cmdstat_{command.lower()}:" in output_of("redis-cli", "-p", str(port), "INFO", "commandstats").decode()
 
 
-@contextmanager
-def installed(node: Node, heading: str, name: str, port: int = 0) -> Iterator[Path]:
-    """Yields a directory with a file of apps/, set up for a node.
+def installed(node: Node, heading: str, name: str, port: int = 0) -> AbstractContextManager[Path]:
+    """Installs a file of apps/ for a node, with the code block below a heading of docs/redis-programs.md."""
+    return installed_with(documented("redis-programs.md", heading, node.redis_port), name, port)
 
-    The code block below a heading of docs/redis-programs.md replaces the file's line `SETTINGS`, and is also in the
-    file `settings`.
-    """
-    source = (Path(__file__).parent / "apps" / name).read_text()
-    settings = documented("redis-programs.md", heading, node)
+
+@contextmanager
+def installed_with(settings: str, name: str, port: int = 0, node_kit: int = 18) -> Iterator[Path]:
+    """Yields a directory with a file of apps/. The settings replace its line `SETTINGS`, and are also in `settings`."""
+    source = (Path(__file__).parent / "apps" / name).read_text().replace("{port}", str(port))
     with TemporaryDirectory() as path:
         directory = Path(path)
-        (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", settings, source).replace("{port}", str(port)))
+        (directory / name).write_text(re.sub(r"(#|//) SETTINGS\n", lambda _: settings, source))
         (directory / "settings").write_text(settings)
-        (directory / "node_modules").symlink_to(KITS / "node/18/node_modules")
+        (directory / "node_modules").symlink_to(KITS / f"node/{node_kit}/node_modules")
         yield directory
 
 

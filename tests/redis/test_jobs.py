@@ -1,22 +1,42 @@
-"""Celery with a producer at each node, and all workers at node 0."""
+"""Celery with a producer at each node and all workers at node 0, and Celery on the Sentinel name `primary`."""
 
+import fcntl
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from threading import Event
 
 import pytest
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, until
-from support import apps_python, ask, double_pops, get, installed, running, sites_at
+from nodes import PATIENCE_SECONDS, Cluster, Node, free_ports, until
+from support import (
+    Tokens,
+    apps_python,
+    ask,
+    ask_port,
+    documented,
+    double_pops,
+    get,
+    installed,
+    installed_with,
+    primary_first,
+    running,
+    sites_at,
+    until_listening,
+)
 
 SITE = "{apps_python} -m flask --app jobs:site run --host 127.0.0.1 --port {port}"
 WORKERS = 2
 # A step of the test lasts until each node that runs has acknowledged so many more tasks.
 TASKS_PER_STEP = 15
 MAX_TASKS_PER_PRODUCER = 100_000
+# The tasks that a worker with two processes reserves.
+PREFETCHED = 8
+# With these options, a worker soon takes over the tasks that another one has reserved. The default is an hour.
+IMPATIENT = {"visibility_timeout": 3, "unacked_restore_interval": 1, "unacked_restore_throttle": 1}
 
 
 class Producer:
@@ -94,6 +114,13 @@ def test_results_reach_every_node(cluster: Cluster, sites: list[str], tmp_path: 
         assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
 
 
+def break_links(cluster: Cluster, victim: int) -> None:
+    """A cut link holds what was sent. Without that, the last tasks are only on the disk of the killed node."""
+    for pair, link in cluster.links.items():
+        if victim in pair:
+            link.break_connections()
+
+
 def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
     """Cuts a node off, kills it, and then does both, while all producers send."""
     node, others = cluster.nodes[victim], producers[:victim] + producers[victim + 1 :]
@@ -109,10 +136,7 @@ def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs:
     with cluster.without(victim):
         until_more_acknowledged(*producers)
         node.kill()
-        # A cut link holds what was sent. Without that, the last tasks are only on the disk of the killed node.
-        for pair, link in cluster.links.items():
-            if victim in pair:
-                link.break_connections()
+        break_links(cluster, victim)
         assert producers[victim].acknowledged[-1] not in runs.read_text().split()
         until_more_acknowledged(*others)
         node.start()
@@ -143,3 +167,77 @@ def test_acknowledged_tasks_run_once_through_cuts_and_kills(cluster: Cluster, si
     # A second copy of a task could still be queued, or reserved by a worker.
     assert [ask(node, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
     assert double_pops(cluster) == [0] * 3
+
+
+@contextmanager
+def working_on_primary(settings: str, runs: Path) -> Iterator[None]:
+    with installed_with(settings, "jobs.py") as directory:
+        (directory / "runs").symlink_to(runs)
+        command = [apps_python(), "-m", "celery", "--app=jobs:app", "worker", "--concurrency=2"]
+        with running(command, cwd=directory) as worker:
+            yield
+            worker.terminate()
+            worker.wait(PATIENCE_SECONDS)
+
+
+def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) -> tuple[Node, str]:
+    """Kills the primary while tasks run and wait. Returns that node, and a task that is only on its disk."""
+    node = primary_first(cluster, token)[0]
+    # A kill between a worker's BRPOP and its entry in `unacked` loses the task, as with Redis. A full worker pops none.
+    for port in (each.redis_port for each in cluster.nodes):
+        until(partial(is_worker_full, port, token))
+    victim = cluster.nodes.index(node)
+    with cluster.without(victim):
+        until_more_acknowledged(producer)
+        stranded = producer.acknowledged[-1]
+        node.kill()
+        break_links(cluster, victim)
+    until_more_acknowledged(producer)
+    return node, stranded
+
+
+def is_worker_full(port: int, token: str) -> bool | None:
+    return int(ask_port(port, "HLEN", "unacked", token=token)) == PREFETCHED or None
+
+
+def test_acknowledged_tasks_on_primary_survive_kills(
+    guarded: Cluster, tokens: Tokens, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    token, runs, (port,) = tokens.all_keys, tmp_path / "runs", free_ports(1)
+    monkeypatch.setenv("TOKEN", token)
+    settings = documented("failover.md", "Celery", *(node.redis_port for node in guarded.nodes))
+    site = f"http://127.0.0.1:{port}"
+
+    def run_a_task(name: str) -> None:
+        until(lambda: get(f"{site}/send?name={name}").is_success or None)
+        until_all_ran({name}, runs)
+
+    with ExitStack() as stack:
+        directory = stack.enter_context(installed_with(settings, "jobs.py"))
+        command = SITE.format(apps_python=apps_python(), port=port).split()
+        until_listening(stack.enter_context(running(command, cwd=directory)), port)
+        runs.touch()
+        with working_on_primary(settings, runs), runs.open() as lock:
+            # An idle worker follows the primary.
+            run_a_task("before")
+            node = primary_first(guarded, token)[0]
+            until(lambda: ask_port(node.redis_port, "EXISTS", "celery", "unacked", token=token) == "0" or None)
+            node.kill()
+            run_a_task("after")
+            node.start()
+
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            with producing([site]) as (producer,):
+                node, stranded = kill_with_waiting_tasks(guarded, token, producer)
+
+        # Celery 5.7 ends a worker that loses its connection while it has reserved tasks. A supervisor starts the next.
+        with working_on_primary(f"{settings}app.conf.broker_transport_options |= {IMPATIENT}\n", runs):
+            until_all_ran({producer.acknowledged[-1]}, runs)
+            assert stranded not in runs.read_text().split()
+            node.start()
+            until_all_ran(set(producer.acknowledged), runs)
+
+    times = Counter(runs.read_text().split())
+    print(f"acknowledged: {len(producer.acknowledged)}, failed: {len(producer.failed)}")
+    print(f"ran more than once: {sum(count > 1 for count in times.values())}")
+    assert times.keys() <= {"before", "after", *producer.acknowledged, *producer.failed}

@@ -12,7 +12,7 @@ from threading import Lock
 import pytest
 
 from nodes import Cluster
-from support import KITS, TIMEOUT_SECONDS, kit_python, output_of, running
+from support import KITS, TIMEOUT_SECONDS, has_node_20, kit_python, running
 
 # The programs mostly wait, but some of their checks fail on a machine that is too busy.
 AT_ONCE = 3
@@ -52,8 +52,7 @@ def run(program: str, port: int) -> tuple[int, str]:
 
 @pytest.fixture(scope="module")
 def results(cluster: Cluster) -> Iterator[Results]:
-    has_node_20 = int(output_of("node", "--print", "parseInt(process.versions.node)")) >= 20
-    programs = [program for program in PROGRAMS if has_node_20 or not program.startswith("node/20/")]
+    programs = [program for program in PROGRAMS if has_node_20() or not program.startswith("node/20/")]
     pool = ThreadPoolExecutor(AT_ONCE)
     ports = cycle(node.redis_port for node in cluster.nodes)
     yield {program: pool.submit(run, program, next(ports)) for program in programs}

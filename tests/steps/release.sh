@@ -121,6 +121,10 @@ step_redis() {
     need_package node nodejs
     need_packages git php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
     need_redis_server
+    need_image "$binary"
+    need_compose_project
+    need_compose
+    export CAUSEWAY_TEST_COMPOSE="${compose[*]} --project-name $COMPOSE_PROJECT_NAME"
     mkdir "$CAUSEWAY_TEST_KITS"
     for kit in node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")

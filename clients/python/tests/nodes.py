@@ -177,12 +177,14 @@ class Node:
         self.port = port
         self.url = f"http://127.0.0.1:{port}"
         (self.redis_port,) = free_ports(1)
+        self.headers: dict[str, str] = {}
         self.data = directory / str(node)
         self._log = directory / f"{node}.log"
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("CAUSEWAY_")} | {
             "CAUSEWAY_NODE_ID": str(node),
             "CAUSEWAY_LISTEN": f"127.0.0.1:{port}",
             "CAUSEWAY_REDIS_LISTEN": f"127.0.0.1:{self.redis_port}",
+            "CAUSEWAY_REDIS_ADVERTISE": f"127.0.0.1:{self.redis_port}",
             "CAUSEWAY_PEERS": ",".join(f"{peer}=http://127.0.0.1:{at}" for peer, at in peers.items()),
             "CAUSEWAY_DATA_DIR": str(self.data),
             # Tests need little room.
@@ -230,17 +232,18 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         """Ask for its status."""
-        return dict(httpx.get(f"{self.url}/status", trust_env=False).json())
+        return dict(httpx.get(f"{self.url}/status", headers=self.headers, trust_env=False).json())
 
     def log_bytes(self) -> float:
         """Tell how much its op log takes."""
-        metrics = httpx.get(f"{self.url}/metrics", trust_env=False).text
+        metrics = httpx.get(f"{self.url}/metrics", headers=self.headers, trust_env=False).text
         (line,) = (line for line in metrics.splitlines() if line.startswith("causeway_log_bytes "))
         return float(line.split()[1])
 
     def drain(self, draining: bool) -> None:  # noqa: FBT001
         """Let it take no writes, or take them again."""
-        httpx.put(f"{self.url}/draining", json={"draining": draining}, trust_env=False).raise_for_status()
+        body = {"draining": draining}
+        httpx.put(f"{self.url}/draining", json=body, headers=self.headers, trust_env=False).raise_for_status()
 
 
 class Cluster:
@@ -260,6 +263,12 @@ class Cluster:
                     peers[peer] = port
             self.nodes.append(Node(directory, node, own, peers, settings))
         self.urls = [node.url for node in self.nodes]
+
+    def with_token(self, token: str) -> Self:
+        """Send this token with the requests that watch and drain the nodes."""
+        for node in self.nodes:
+            node.headers = {"Authorization": f"Bearer {token}"}
+        return self
 
     def __enter__(self) -> Self:
         for node in self.nodes:

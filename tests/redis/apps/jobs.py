@@ -1,14 +1,20 @@
 """Celery's tasks, and a Flask site that sends them."""
 
+import fcntl
+import os
+
 from celery import Celery
 from flask import Flask, request
 
+token = os.environ.get("TOKEN")
 app: Celery
 # SETTINGS
 
 
 def record(name: str) -> str:
     with open("runs", "a") as runs:
+        # A test holds this lock to keep the workers busy.
+        fcntl.flock(runs, fcntl.LOCK_SH)
         runs.write(f"{name}\n")
     return name.upper()
 
