@@ -94,7 +94,7 @@ pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
 const GZIP: &[u8] = b"\x1f\x8b";
 
 /// Passes a file to `take`, block by block. Refuses a file that is compressed with gzip.
-fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), BackupError> {
+pub fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), BackupError> {
     let mut file = File::open(path).map_err(BackupError::file(path))?;
     let mut block = vec![0; BLOCK_BYTES];
     let mut is_first = true;

@@ -1,6 +1,7 @@
-//! `causeway backup` and `causeway restore`: saves the state of a node in a file, checks such a file, and makes a data
-//! directory from it.
+//! `causeway backup` and `causeway restore`: saves the state of a node in a file, checks, copies and lists such files,
+//! and makes a data directory from one.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use causeway_client::{RawRequest, RawResponse};
@@ -11,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::client::{NodeClient, check_status, of_type};
 use super::failure::CommandError;
 use super::nodes::{NodeAddresses, NodeLookup};
-use super::output::{self, counted};
+use super::output::{self, Table, counted};
 use crate::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
 
 /// The arguments of `causeway backup`.
@@ -22,6 +23,12 @@ pub struct BackupArgs {
     /// Only checks an existing backup; needs no node
     #[arg(long, conflicts_with = "force")]
     check: bool,
+    /// Copies and checks the backup SOURCE, where '-' is standard input; needs no node
+    #[arg(long, value_name = "SOURCE", conflicts_with_all = ["check", "allow_behind"])]
+    from: Option<PathBuf>,
+    /// Lists the files in the directory FILE, the oldest first; needs no node
+    #[arg(long, conflicts_with_all = ["check", "from", "force", "allow_behind", "json"])]
+    list: bool,
     /// Replaces FILE and FILE.unfinished if they exist
     #[arg(long)]
     force: bool,
@@ -55,14 +62,20 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
-    let BackupArgs { file, check, force, allow_behind, json, nodes } = backup;
+    let BackupArgs { file, check, from, list, force, allow_behind, json, nodes } = backup;
     if *check {
         let summary = backup::check(file)?;
         return print(file, &summary, *json, "");
     }
-    let client = NodeClient::new(nodes, own)?;
+    if *list {
+        return list_files(file);
+    }
+    let source = match from {
+        Some(path) => BackupSource::File(path),
+        None => BackupSource::Node { client: Box::new(NodeClient::new(nodes, own)?), allow_behind: *allow_behind },
+    };
     if let Some(mut stream) = BackupStream::open(file)? {
-        receive(&client, *allow_behind, |chunk| stream.write(chunk)).await?;
+        source.read(|chunk| stream.write(chunk)).await?;
         let summary = stream.finish()?;
         output::note(summary_line(file, &summary, ""));
         return Ok(());
@@ -81,12 +94,67 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
         other => other.into(),
     })?;
     tokio::select! {
-        received = receive(&client, *allow_behind, |chunk| written.write(chunk)) => received?,
+        received = source.read(|chunk| written.write(chunk)) => received?,
         _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
             return Err(CommandError::Failed("stopped before the backup was whole".to_owned()));
         }
     }
     print(file, &written.finish()?, *json, "")
+}
+
+/// Where the bytes of a backup come from.
+enum BackupSource<'a> {
+    Node { client: Box<NodeClient>, allow_behind: bool },
+    File(&'a Path),
+}
+
+impl BackupSource<'_> {
+    /// Passes the bytes to `take` as they arrive.
+    async fn read(&self, take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CommandError> {
+        match self {
+            Self::Node { client, allow_behind } => receive(client, *allow_behind, take).await,
+            Self::File(path) => copy(path, take).await,
+        }
+    }
+}
+
+/// Passes the bytes of a file to `take`. Another thread reads them, so that a signal can end the wait for a pipe.
+async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CommandError> {
+    let (sender, mut blocks) = tokio::sync::mpsc::channel(1);
+    let path = if path == Path::new("-") { PathBuf::from("/dev/stdin") } else { path.to_owned() };
+    // A send fails only when the command has ended.
+    std::thread::spawn(move || {
+        let read = backup::each_block(&path, |block| {
+            let _ = sender.blocking_send(Ok(block.to_vec()));
+            Ok(())
+        });
+        if let Err(error) = read {
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    while let Some(block) = blocks.recv().await {
+        take(&block?)?;
+    }
+    Ok(())
+}
+
+fn list_files(directory: &Path) -> Result<(), CommandError> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).map_err(CommandError::file(directory))? {
+        let entry = entry.map_err(CommandError::file(directory))?;
+        let path = entry.path();
+        let metadata = entry.metadata().map_err(CommandError::file(&path))?;
+        if metadata.is_file() {
+            files.push((metadata.modified().map_err(CommandError::file(&path))?, entry.file_name(), metadata.len()));
+        }
+    }
+    files.sort();
+    let mut table = Table::new(&["FILE", "BYTES", "WRITTEN AT"]);
+    for (written, name, bytes) in files {
+        let name = output::shown(&name.to_string_lossy());
+        table.row(vec![name.into(), bytes.to_string().into(), output::time(written).into()]);
+    }
+    output::line(table)
 }
 
 /// Requests a backup from a node, and passes its bytes to `take` as they arrive.

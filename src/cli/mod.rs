@@ -133,7 +133,8 @@ pub enum CliCommand {
     ///
     /// Prints one line for each node: its list, the nodes that it has as removed, the nodes that send to it and are not
     /// in its list, and whether it is draining. Then it prints where nodes disagree.
-    #[command(after_help = "Exit codes: 0 they agree, 1 they disagree, 2 wrong command line, 3 no answer or a refusal")]
+    #[command(after_help = "Exit codes: 0 they agree, 1 they disagree or a node has never answered, 2 wrong command \
+                      line, 3 no answer or a refusal")]
     Members(members::MembersArgs),
     /// Prepares a node to leave the cluster: stops its writes, and waits until the other nodes have all its data
     ///

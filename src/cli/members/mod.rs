@@ -29,8 +29,10 @@ pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<()
         true => output::line(cluster.report(&disagreements))?,
         false => output::line(cluster.shown(&disagreements))?,
     }
-    match disagreements.len() {
-        0 => Ok(()),
-        count => Err(CommandError::Negative(format!("the nodes disagree: {}", counted(count as u64, "difference")))),
+    let mut problems = Vec::new();
+    if !disagreements.is_empty() {
+        problems.push(format!("the nodes disagree: {}", counted(disagreements.len() as u64, "difference")));
     }
+    problems.extend(cluster.never_answered().iter().map(|node| format!("{node} has never answered")));
+    if problems.is_empty() { Ok(()) } else { Err(CommandError::Negative(problems.join("; "))) }
 }

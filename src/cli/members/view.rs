@@ -125,6 +125,15 @@ impl MembersAnswer {
         found
     }
 
+    /// Returns the nodes in the asked node's list from which it has no report, by id or else by address.
+    pub(super) fn never_answered(&self) -> Vec<String> {
+        let name = |node: &MemberNode| match node.node {
+            Some(id) => format!("node {id}"),
+            None => shown(node.address.as_deref().unwrap_or("?")),
+        };
+        self.nodes.iter().filter(|node| node.facts.is_none()).map(name).collect()
+    }
+
     /// Returns a table of the nodes, and the disagreements.
     pub(super) fn shown(&self, disagreements: &[String]) -> String {
         let mut table = Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "FACTS", "ADDRESS"]);
@@ -260,6 +269,7 @@ mod tests {
         own["facts"]["links"].as_array_mut().unwrap().push(json!({"to": null, "address": "http://node2:7000"}));
         let cluster = cluster(&[own, old, silent]);
         assert!(cluster.disagreements().is_empty());
+        assert_eq!(cluster.never_answered(), ["http://node2:7000"]);
         assert!(cluster.shown(&[]).contains("0,1,http://node2:7000"));
     }
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod collections;
 mod follow;
+mod members;
 mod secret;
 mod token;
 mod values;

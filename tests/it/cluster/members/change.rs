@@ -71,7 +71,7 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_partitions() {
     assert!(written.len() > 200, "{}", written.len());
     let port = group.port(list[0]);
     let ids = list.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
-    // The command also succeeds while the reports of peers are missing.
+    // The last report of a peer may still have the old list.
     let agreed = async || {
         let run = tokio::task::block_in_place(|| ask(port, &["members"]));
         (run.code == Some(0) && run.out.matches(&ids).count() == 3).then_some(run.out)

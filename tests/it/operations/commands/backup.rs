@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Run, alone, ask, run};
+use super::{Run, alone, ask, run, run_with};
 use crate::support::api::{Api, send};
 use crate::support::free_ports;
 use crate::support::process::{Launch, Process, causeway};
@@ -119,6 +119,29 @@ async fn backup_goes_to_stdout_and_restore_detects_gzip() {
     let compressed = directory.path().join("compressed");
     fs::write(&compressed, b"\x1f\x8b\x08\x00").unwrap();
     assert!(restore(&compressed, &directory.path().join("data"), 0).failed(1).contains("gzip -d"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_are_copied_through_pipes_and_listed() {
+    let (node, port, directory) = alone().await;
+    set(&node.api, json!({"key": "value"}), None).await;
+    let (original, folder) = (directory.path().join("original"), directory.path().join("folder"));
+    ask(port, &["backup", text(&original)]).printed();
+    let bytes = fs::read(&original).unwrap();
+    assert_eq!(causeway().args(["backup", "--from", text(&original), "-"]).output().unwrap().stdout, bytes);
+
+    fs::create_dir_all(folder.join("lost+found")).unwrap();
+    let copy_in = |name: &str, bytes: &[u8]| run_with(&["backup", "--from", "-", text(&folder.join(name))], bytes);
+    assert!(copy_in("whole", &bytes).printed().contains(": 1 key, "));
+    assert_eq!(fs::read(folder.join("whole")).unwrap(), bytes);
+    copy_in("whole", &bytes).failed(2);
+    copy_in("cut", &bytes[..bytes.len() - 1]).failed(1);
+    assert!(run(&["backup", "--from", "missing", text(&folder.join("none"))]).failed(3).contains("missing"));
+
+    let listed = run(&["backup", "--list", text(&folder)]).printed();
+    let rows: Vec<Vec<&str>> = listed.lines().map(|line| line.split_whitespace().take(2).collect()).collect();
+    assert_eq!(rows, [["FILE", "BYTES"], ["whole", &bytes.len().to_string()]]);
+    run(&["backup", "--list", text(&original)]).failed(3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
