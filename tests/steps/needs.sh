@@ -49,10 +49,10 @@ need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries and prog
   PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
 }
 
-need_conda_package() { # need_conda_package NAME VERSION: installs a program from conda-forge, unless it is on the PATH
-  local environment=$target/conda/$1-$2
-  if command -v "$1" >/dev/null; then return; fi
-  if [ ! -x "$environment/bin/$1" ]; then
+need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a program from conda-forge, unless it is on the PATH
+  local environment=$target/conda/$1-$2 program=${3:-$1}
+  if command -v "$program" >/dev/null; then return; fi
+  if [ ! -x "$environment/bin/$program" ]; then
     command -v micromamba >/dev/null || { leave_out "$1, because neither it nor micromamba is installed" && return; }
     say "installing $1 $2"
     micromamba create --yes --quiet --prefix "$environment" --channel conda-forge "$1=$2" >/dev/null
@@ -70,6 +70,11 @@ need_haproxy() { # only unpacks Debian's package, which would start a service
   as_root apt-get -qq update
   (cd "$scratch" && apt-get -qq download haproxy && dpkg-deb --extract haproxy_*.deb haproxy) || fail "could not get Debian's haproxy"
   install -D "$scratch/haproxy/usr/sbin/haproxy" "$target/tools/haproxy"
+}
+
+need_helm() { # ends the step if Helm can't be installed
+  need_conda_package kubernetes-helm 4.2.0 helm
+  command -v helm >/dev/null || exit 0
 }
 
 need_kubectl() {

@@ -14,8 +14,10 @@ step_licences() {
 step_kubernetes() {
   need_python kubernetes tests/kubernetes/requirements.txt
   need_kubectl
-  mypy --strict --cache-dir="$target/mypy" tests/kubernetes/*.py
-  python tests/kubernetes/check.py kubectl kustomize
+  need_helm
+  deploy/helm/generate --check
+  helm lint --quiet --strict deploy/helm/causeway
+  check_python tests/kubernetes
 }
 
 step_docs() {
@@ -187,13 +189,25 @@ run_compose() { # run_compose FILTER
   run_ignored "$1"
 }
 
+# The commands of the Kubernetes README, on a real Kubernetes with one host.
 step_pods() {
-  [ "$(id -u)" = 0 ] || fail "only root can give a secret's file to another group"
+  kube=$(readlink -m ../shared/bin/kube) cluster=$target/kube
+  [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because ../shared/bin/kube is missing" && return; }
+  mkdir "$scratch/0.2.0"
+  git archive "$(sed -n 's/^0\.2\.0 //p' tests/upgrade/releases):deploy/kubernetes" | tar --extract --directory "$scratch/0.2.0" ||
+    { leave_out "the chart on a real Kubernetes, because the manifests of 0.2.0 are not in this clone's history" && return; }
   need_python kubernetes tests/kubernetes/requirements.txt
-  need_kubectl
+  need_helm
   need_static_binary
   need_image "$binary"
-  python tests/kubernetes/play.py "$CAUSEWAY_IMAGE" kubectl kustomize
+  docker tag "$CAUSEWAY_IMAGE" "${CAUSEWAY_IMAGE%:*}:next"
+  docker save --output "$scratch/images.tar" "$CAUSEWAY_IMAGE" "${CAUSEWAY_IMAGE%:*}:next"
+  trap '"$kube" down "$cluster"' EXIT
+  "$kube" up "$cluster"
+  "$kube" load-image "$cluster" "$scratch/images.tar" >/dev/null
+  "$kube" kubectl "$cluster" config view --flatten >"$scratch/kubeconfig"
+  KUBECONFIG=$scratch/kubeconfig PATH=$(dirname "$binary"):$cluster/tools/bin:$PATH \
+    timeout --verbose 1800 "$kube" run "$cluster" python tests/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
 }
 
 step_swarm() {

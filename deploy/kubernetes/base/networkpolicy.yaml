@@ -1,5 +1,5 @@
-# Allows only the traffic below, and the kubelet's probes. Policies are additive: an overlay can add a policy for
-# clients in other namespaces, or for a trace collector.
+# Generated from deploy/helm/causeway by deploy/helm/generate.
+# Allows only the traffic below, and the kubelet's probes. Policies are additive: another policy can allow more.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

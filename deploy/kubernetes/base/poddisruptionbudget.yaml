@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

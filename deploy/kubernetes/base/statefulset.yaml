@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,8 +15,6 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # CoreDNS may return a node's old address for 30 s. Replication resumes within a second after the peers get the new address. The
-  # time to catch up depends on how many writes the node missed.
   minReadySeconds: 40
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -25,11 +24,9 @@ spec:
       labels:
         app.kubernetes.io/name: causeway
     spec:
-      # Service links would set variables such as CAUSEWAY_PORT, and a node refuses to start with unknown settings.
+      # Service links would set variables that begin with CAUSEWAY_.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # 5 s before the signal (preStop), 5 s to stop, and a margin.
-      terminationGracePeriodSeconds: 15
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -38,12 +35,14 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      # 5 s before the signal (preStop), 5 s to stop, and a margin.
+      terminationGracePeriodSeconds: 15
       topologySpreadConstraints:
-        # Nodes that share a host fail together. They share one only if there are fewer hosts than nodes;
-        # ../components/three-hosts forbids that.
+        # Nodes that share a host fail together. They share one only if there are fewer hosts than nodes.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: causeway
@@ -55,8 +54,13 @@ spec:
               app.kubernetes.io/name: causeway
       containers:
         - name: causeway
-          image: causeway:local
+          image: "causeway:local"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           envFrom:
             - configMapRef:
                 name: causeway
@@ -79,6 +83,7 @@ spec:
             httpGet:
               path: /livez
               port: clients
+              scheme: HTTP
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
@@ -88,34 +93,30 @@ spec:
             httpGet:
               path: /livez
               port: clients
+              scheme: HTTP
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 18
-          # Readiness does not depend on peers: a node that is cut off stays in the service and accepts writes.
+          # A node is ready when it has the writes that it missed. A node that is cut off stays ready and accepts writes.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz/strict
               port: clients
-            periodSeconds: 5
+              scheme: HTTP
+            periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
+            failureThreshold: 3
           lifecycle:
             # New connections go to other nodes before this one stops taking them.
             preStop:
               sleep:
                 seconds: 5
           resources:
+            limits:
+              memory: 1Gi
             requests:
               cpu: 500m
               memory: 1Gi
-            # See docs/operations.md, Memory, for what this covers. A CPU limit would only add latency.
-            limits:
-              memory: 1Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /data
@@ -125,9 +126,8 @@ spec:
       volumes:
         - name: secret
           secret:
-            secretName: causeway-secret
-            # Readable by root and by the group of the process.
-            defaultMode: 0440
+            secretName: "causeway-secret"
+            defaultMode: 288 # 0440
             items:
               - key: secret
                 path: secret

@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 # This claim must have the same size and class as the claims of the StatefulSet.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -18,13 +19,15 @@ metadata:
   labels:
     app.kubernetes.io/name: causeway-restore
 spec:
-  backoffLimit: 3
+  # A missing or damaged file would fail again.
+  backoffLimit: 0
   template:
     metadata:
       labels:
         app.kubernetes.io/name: causeway-restore
     spec:
       restartPolicy: Never
+      # Service links would set variables that begin with CAUSEWAY_.
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -32,24 +35,29 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
         - name: restore
-          image: causeway:local
+          image: "causeway:local"
           imagePullPolicy: IfNotPresent
-          args: [restore, /backups/FILE.backup, --node-id, "0"]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          args:
+            - restore
+            - /backups/FILE.backup
+            - --node-id
+            - "0"
           resources:
             requests:
               cpu: 100m
               memory: 256Mi
             limits:
               memory: 1Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /data

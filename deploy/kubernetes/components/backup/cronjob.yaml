@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -17,6 +18,7 @@ spec:
             causeway-client: "true"
         spec:
           restartPolicy: Never
+          # Service links would set variables that begin with CAUSEWAY_.
           enableServiceLinks: false
           automountServiceAccountToken: false
           securityContext:
@@ -24,14 +26,20 @@ spec:
             runAsUser: 65532
             runAsGroup: 65532
             fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
             seccompProfile:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: causeway:local
+              image: "causeway:local"
               imagePullPolicy: IfNotPresent
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities:
+                  drop: [ALL]
               # The job's name contains the scheduled minute. A retry replaces the file of the failed attempt.
-              args: [backup, --node, "causeway:8000", --force, /backups/$(JOB).backup]
+              args: [backup, --node, "http://causeway:8000", --force, /backups/$(JOB).backup]
               env:
                 - name: JOB
                   valueFrom:
@@ -43,11 +51,6 @@ spec:
                   memory: 64Mi
                 limits:
                   memory: 256Mi
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities:
-                  drop: [ALL]
               volumeMounts:
                 - name: backups
                   mountPath: /backups

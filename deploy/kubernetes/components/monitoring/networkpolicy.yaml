@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 # Metrics are on the client port, so this policy lets Prometheus reach the whole client API.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

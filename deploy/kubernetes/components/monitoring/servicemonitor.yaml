@@ -1,3 +1,4 @@
+# Generated from deploy/helm/causeway by deploy/helm/generate.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -5,8 +6,6 @@ metadata:
   labels:
     app.kubernetes.io/name: causeway
 spec:
-  # The alerts in deploy/prometheus expect the job `causeway`.
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
       app.kubernetes.io/name: causeway
@@ -16,3 +15,7 @@ spec:
     - port: clients
       path: /metrics
       interval: 15s
+      # The alerts expect this job.
+      relabelings:
+        - targetLabel: job
+          replacement: causeway

@@ -1,0 +1,213 @@
+# Alerting rules. Each alert has a section in docs/alerts.md and a test in alerts-test.yml.
+groups:
+  - name: causeway
+    rules:
+      - alert: CausewayNodeDown
+        # In Kubernetes, a deleted pod is no longer a target. So also fire if all other nodes miss a node and no pod has its ordinal.
+        expr: >
+          up{job="causeway"} == 0
+          or count by (job, namespace, peer) (causeway_peer_away{job="causeway", pod=~".+-[0-9]+", peer=~"node[0-9]+"} == 1)
+          == on (job, namespace) group_left count by (job, namespace) (up{job="causeway"} == 1)
+          unless on (job, namespace, peer) label_replace(up{job="causeway"}, "peer", "node$1", "pod", ".+-([0-9]+)")
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.instance $labels.peer }} does not answer"
+          description: "The others take reads and writes; what only this node has arrives when it is back."
+          runbook: docs/alerts.md#causewaynodedown
+
+      - alert: CausewayNotScraped
+        expr: absent(up{job="causeway"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no node"
+          description: "All are gone, or it does not know where they are. It can raise no other alert about them."
+          runbook: docs/alerts.md#causewaynotscraped
+
+      - alert: CausewayReadOnly
+        expr: causeway_read_only == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is read-only"
+          description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
+          runbook: docs/alerts.md#causewayreadonly
+
+      - alert: CausewayDamage
+        expr: causeway_damage == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records ({{ $labels.part }}) that are not repaired"
+          description: "Some reads of it fail. No peer gave it what it needs to repair itself."
+          runbook: docs/alerts.md#causewaydamage
+
+      - alert: CausewayDamageFound
+        expr: increase(causeway_damaged_records_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found damaged records"
+          description: "They are repaired from its peers. What has damaged them is not: look at its disk."
+          runbook: docs/alerts.md#causewaydamagefound
+
+      - alert: CausewayTwins
+        expr: causeway_twins > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports a duplicate node id ({{ $labels.of }})"
+          description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
+          runbook: docs/alerts.md#causewaytwins
+
+      - alert: CausewayRestarts
+        expr: changes(process_start_time_seconds{job="causeway"}[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was started {{ $value }} times in 15 minutes"
+          runbook: docs/alerts.md#causewayrestarts
+
+      - alert: CausewayPeerAway
+        expr: causeway_peer_away == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't reach {{ $labels.peer }}"
+          description: "Writes go on; those made here wait for it unless a third node can reach both."
+          runbook: docs/alerts.md#causewaypeeraway
+
+      - alert: CausewayPushesFail
+        expr: >
+          sum by (instance, peer, outcome) (rate(causeway_pushes_total{outcome!="ok"}[5m])) > 0
+          unless on (instance, peer) causeway_peer_away == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} answers {{ $labels.instance }}, and pushes to it fail: {{ $labels.outcome }}"
+          runbook: docs/alerts.md#causewaypushesfail
+
+      - alert: CausewayOpsWait
+        expr: causeway_peer_to_ship_oldest_seconds > 300 and deriv(causeway_peer_to_ship_ops[10m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog from {{ $labels.instance }} to {{ $labels.peer }} is growing"
+          description: "The oldest op has waited for {{ humanizeDuration $value }}."
+          runbook: docs/alerts.md#causewayopswait
+
+      - alert: CausewayReplicationSlow
+        expr: >
+          histogram_quantile(0.99,
+            sum by (instance, peer, le) (rate(causeway_acknowledgement_latency_seconds_bucket[5m]))) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replication from {{ $labels.instance }} to {{ $labels.peer }} is slow: p99 is {{ humanizeDuration $value }}"
+          runbook: docs/alerts.md#causewayreplicationslow
+
+      - alert: CausewayDeliveryBufferFills
+        expr: >
+          causeway_delivery_buffer_ops / causeway_max_delivery_buffer_ops > 0.5
+          or causeway_delivery_buffer_bytes / causeway_max_delivery_buffer_bytes > 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds many ops that wait for dependencies: {{ humanizePercentage $value }} of its buffer"
+          runbook: docs/alerts.md#causewaydeliverybufferfills
+
+      - alert: CausewayOverloaded
+        expr: >
+          sum by (instance) (rate(causeway_overload_refusals_total[5m])) > 0
+          or sum by (instance) (rate(causeway_connections_refused_total[5m])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests: too much at once"
+          runbook: docs/alerts.md#causewayoverloaded
+
+      - alert: CausewayDiskLow
+        expr: causeway_disk_free_bytes / causeway_disk_size_bytes < 0.1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is almost full: {{ humanizePercentage $value }} are free"
+          description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+          runbook: docs/alerts.md#causewaydisklow
+
+      - alert: CausewayDiskFills
+        expr: predict_linear(causeway_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within a day at this rate"
+          runbook: docs/alerts.md#causewaydiskfills
+
+      - alert: CausewayCertificateExpires
+        expr: (causeway_tls_certificate_expires_timestamp_seconds > 0) - time() < 7 * 24 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
+          description: "Then clients and nodes that check it don't connect to it any more."
+          runbook: docs/alerts.md#causewaycertificateexpires
+
+      - alert: CausewayFileBad
+        expr: >
+          causeway_secret_file_bad == 1 or causeway_tokens_file_bad == 1 or causeway_tls_files_bad == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't use a file with secrets, tokens or certificates"
+          description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
+          runbook: docs/alerts.md#causewayfilebad
+
+      - alert: CausewayConflictsGrow
+        expr: causeway_conflicts > 0 and delta(causeway_conflicts[30m]) > 0
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "More and more keys have several values: {{ $value }}"
+          runbook: docs/alerts.md#causewayconflictsgrow
+
+      - alert: CausewayClockSkew
+        expr: max_over_time(causeway_clock_ahead_seconds[5m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clocks differ: an op is {{ humanizeDuration $value }} ahead of the clock of {{ $labels.instance }}"
+          runbook: docs/alerts.md#causewayclockskew
+
+      - alert: CausewayClockOffset
+        expr: abs(causeway_clock_offset_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ humanizeDuration $value }} from the members' median"
+          runbook: docs/alerts.md#causewayclockoffset
+
+      - alert: CausewayRemovalStalled
+        expr: causeway_horizon_lag_seconds > 3600
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} can't remove expired values"
+          runbook: docs/alerts.md#causewayremovalstalled
+
+      - alert: CausewayDoublePops
+        expr: increase(causeway_double_pops_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
+          runbook: docs/alerts.md#causewaydoublepops
+
+      - alert: CausewayPeersRefused
+        expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
+          description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
+          runbook: docs/alerts.md#causewaypeersrefused
+
+      - alert: CausewaySpansLost
+        expr: sum by (instance, reason) (rate(causeway_spans_lost_total[5m])) > 0
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "Traces of {{ $labels.instance }} have gaps: {{ $labels.reason }}"
+          runbook: docs/alerts.md#causewayspanslost

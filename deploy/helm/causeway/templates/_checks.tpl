@@ -1,0 +1,52 @@
+{{/* Refuses values that contradict each other, which the schema can't express. */}}
+{{- define "causeway.checkValues" -}}
+{{- $ids := include "causeway.ids" . | splitList " " }}
+{{- $members := include "causeway.members" . | splitList " " | compact }}
+{{- if gt (len (include "causeway.name" .)) 45 }}
+{{- fail "the release's name is too long: with `-causeway`, it may have 45 characters" }}
+{{- end }}
+{{- if not $members }}
+{{- fail "this site has no node: set replicas or joining" }}
+{{- end }}
+{{- if ne (join " " $members) (slice $ids 0 (len $members) | join " ") }}
+{{- fail "only the highest ids of a site can be removed" }}
+{{- end }}
+{{- if and .Values.joining (ne (len $members) (len $ids)) }}
+{{- fail "a node of this site is in `removed` while others are joining" }}
+{{- end }}
+{{- range keys .Values.site.peers }}
+{{- if has . $ids }}
+{{- fail (printf "site.peers has the id %s, which belongs to this site; see site.firstId" .) }}
+{{- end }}
+{{- if include "causeway.removed" $ | splitList "," | has . }}
+{{- fail (printf "the id %s is both in site.peers and in `removed`" .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses a change of the running release that skips a step of scaling. `helm template` sees no running release. */}}
+{{- define "causeway.checkScaling" -}}
+{{- $name := include "causeway.name" . }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $settings := lookup "v1" "ConfigMap" .Release.Namespace $name }}
+{{- if and $set $settings }}
+{{- $first := int .Values.site.firstId }}
+{{- $running := int $set.spec.replicas }}
+{{- $wanted := int .Values.replicas }}
+{{- $listed := printf ",%s" $settings.data.CAUSEWAY_PEERS }}
+{{- $steps := "See Scaling in deploy/kubernetes/README.md" }}
+{{- if ne $first (dig "ordinals" "start" 0 $set.spec | int) }}
+{{- fail "site.firstId can't change: the nodes would leave their volumes behind" }}
+{{- end }}
+{{- range untilStep (add $first $running | int) (add $first $wanted | int) 1 }}
+{{- if not (contains (printf ",%d=" .) $listed) }}
+{{- fail (printf "node %d would be ready without data, because no node lists it: set `joining` first. %s" . $steps) }}
+{{- end }}
+{{- end }}
+{{- range untilStep (add $first $wanted | int) (add $first $running | int) 1 }}
+{{- if or (contains (printf ",%d=" .) $listed) (lt (dig "updatedReplicas" 0 $set.status | int) $wanted) }}
+{{- fail (printf "running nodes count node %d for acks=majority: drain it, add it to `removed`, and restart the others first. %s" . $steps) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,152 @@
+{{/* The name of the StatefulSet, and the start of all other names. */}}
+{{- define "causeway.name" -}}
+{{ contains "causeway" .Release.Name | ternary .Release.Name (printf "%s-causeway" .Release.Name) }}
+{{- end }}
+
+{{/* Selects the nodes. A StatefulSet's selector can't change, so this must stay the only label. */}}
+{{- define "causeway.selector" -}}
+app.kubernetes.io/name: {{ include "causeway.name" . }}
+{{- end }}
+
+{{- define "causeway.releaseLabels" -}}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{- define "causeway.labels" -}}
+{{ include "causeway.selector" . }}
+{{ include "causeway.releaseLabels" . }}
+{{- end }}
+
+{{- define "causeway.scheme" -}}
+{{ empty .Values.tls.secretName | ternary "http" "https" }}
+{{- end }}
+
+{{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
+{{- define "causeway.ids" -}}
+{{- $first := int .Values.site.firstId -}}
+{{ untilStep $first (add $first .Values.replicas .Values.joining | int) 1 | join " " }}
+{{- end }}
+
+{{/* The removed ids, separated by commas. */}}
+{{- define "causeway.removed" -}}
+{{- $ids := list }}
+{{- range .Values.removed }}{{ $ids = append $ids (int .) }}{{ end -}}
+{{ join "," $ids }}
+{{- end }}
+
+{{/* The ids of this site that are not removed, separated by blanks. */}}
+{{- define "causeway.members" -}}
+{{- $ids := include "causeway.ids" . | splitList " " }}
+{{- range include "causeway.removed" . | splitList "," }}{{ $ids = without $ids . }}{{ end -}}
+{{ join " " $ids }}
+{{- end }}
+
+{{/* The variables of all nodes. */}}
+{{- define "causeway.settings" -}}
+{{- $name := include "causeway.name" . }}
+{{- $scheme := include "causeway.scheme" . }}
+{{- $peers := list }}
+{{- range include "causeway.members" . | splitList " " }}
+{{- $peers = append $peers (printf "%s=%s://%s-%s.%s.svc:7000" . $scheme $name . $.Release.Namespace) }}
+{{- end }}
+{{- range $id, $address := .Values.site.peers }}
+{{- $peers = append $peers (printf "%s=%s://%s" $id $scheme $address) }}
+{{- end -}}
+CAUSEWAY_CLUSTER: {{ .Values.cluster | quote }}
+CAUSEWAY_PEERS: {{ join "," $peers | quote }}
+{{- with include "causeway.removed" . }}
+CAUSEWAY_REMOVED: {{ quote . }}
+{{- end }}
+CAUSEWAY_LISTEN: "0.0.0.0:8000"
+CAUSEWAY_PEER_LISTEN: "0.0.0.0:7000"
+{{- if .Values.redis.enabled }}
+CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
+{{- end }}
+CAUSEWAY_HOSTS: {{ concat (list (printf ".%s" .Release.Namespace) (printf ".%s-nodes" $name)) .Values.hosts | join "," | quote }}
+CAUSEWAY_SECRET_FILE: "/etc/causeway/secret"
+{{- if .Values.tls.secretName }}
+CAUSEWAY_TLS_CERT_FILE: "/etc/causeway-tls/tls.crt"
+CAUSEWAY_TLS_KEY_FILE: "/etc/causeway-tls/tls.key"
+CAUSEWAY_TLS_CA_FILE: "/etc/causeway-tls/ca.crt"
+{{- end }}
+{{- if .Values.tokens.secretName }}
+CAUSEWAY_TOKENS_FILE: "/etc/causeway-tokens/tokens"
+CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
+{{- end }}
+{{- range $variable, $value := merge (deepCopy .Values.settings) (dict "CAUSEWAY_LOG_FORMAT" "json") }}
+{{- /* Helm reads numbers as floats, and would print a large one with an exponent. */}}
+{{ $variable }}: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all pods share. */}}
+{{- define "causeway.pod" -}}
+# Service links would set variables that begin with CAUSEWAY_.
+enableServiceLinks: false
+automountServiceAccountToken: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $field, $value := pick .Values.scheduling "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ dict $field $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "causeway.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{- define "causeway.backupResources" -}}
+resources:
+  requests:
+    cpu: 100m
+    memory: 64Mi
+  limits:
+    memory: 256Mi
+{{- end }}
+
+{{/* The `spec` of a volume claim, from a size and a class. */}}
+{{- define "causeway.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .className }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .size }}
+{{- end }}
+
+{{/* A volume with some keys of a secret, readable by the group of the process. Takes a list: volume, secret, keys. */}}
+{{- define "causeway.secretVolume" -}}
+- name: {{ index . 0 }}
+  secret:
+    secretName: {{ index . 1 | quote }}
+    defaultMode: 288 # 0440
+    items:
+      {{- range slice . 2 }}
+      - key: {{ . }}
+        path: {{ . }}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,131 @@
+# deploy/kubernetes/README.md has the steps that use these values.
+
+image:
+  repository: causeway
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of secrets for the registry.
+  pullSecrets: []
+
+# The number of pods. A pod's ordinal is its node's id.
+replicas: 3
+# The number of further nodes that have a Service and are in the list of peers, but have no pod yet.
+joining: 0
+# The ids of permanently removed nodes, of all sites.
+removed: []
+
+# The name of the cluster, the same at all sites.
+cluster: causeway
+# An existing secret. Its key `secret` has the cluster's secret.
+secretName: causeway-secret
+
+# Kubernetes allows no change of these two after the installation.
+storage:
+  size: 10Gi
+  # Empty: the default class.
+  className: ""
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  # docs/operations.md, Memory, says what this covers. A CPU limit would only add latency.
+  limits:
+    memory: 1Gi
+
+# Pods are spread evenly over hosts, and over zones where possible.
+scheduling:
+  # With 3, pods stay pending instead of sharing fewer than three hosts.
+  minHosts: 1
+  # These replace the spreading above.
+  topologySpreadConstraints: []
+  affinity: {}
+  # These three also apply to the pods for backups.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# An update replaces the next pod when the previous one has been ready for this long.
+minReadySeconds: 10
+podLabels: {}
+podAnnotations: {}
+
+# The Service for HTTP clients.
+service:
+  type: ClusterIP
+  annotations: {}
+# Further host names by which clients or other sites reach the nodes (CAUSEWAY_HOSTS).
+hosts: []
+
+redis:
+  enabled: true
+  # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
+  advertise: ""
+
+tls:
+  # An existing secret with `tls.crt`, `tls.key` and `ca.crt`. If it is set, all ports use TLS.
+  secretName: ""
+
+tokens:
+  # An existing secret with `tokens`, `admin` and, for the ServiceMonitor, `metrics`. If it is set, clients need a token.
+  secretName: ""
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  storage:
+    size: 10Gi
+    className: ""
+
+# Only deploy/kubernetes/restore-backup sets this, to render the job that restores a file.
+restoreFile: ""
+
+monitoring:
+  # These two need the Prometheus operator.
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for the dashboard sidecar of Grafana.
+  dashboard:
+    enabled: false
+    labels:
+      grafana_dashboard: "1"
+
+site:
+  # The id of this site's first node. Leave room for the other sites to grow, and never change it.
+  firstId: 0
+  # The nodes of all other sites, as ID: HOST:PORT.
+  peers: {}
+  # A Service NAME-ID-peer for each node, with only the peer port.
+  expose:
+    enabled: false
+    type: LoadBalancer
+    # In a value, {id} stands for the node's id.
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+# The lists have the form of `from` and `to` in a NetworkPolicy.
+networkPolicy:
+  enabled: true
+  clients:
+    - podSelector:
+        matchLabels:
+          causeway-client: "true"
+  # Metrics are on the HTTP port, so these pods reach the whole HTTP API.
+  prometheus:
+    - namespaceSelector: {}
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/name: prometheus
+  # Where the other sites are. Empty: anywhere, on the peer ports only.
+  sites: []
+  # Further egress rules, such as one for a trace collector.
+  egress: []
+
+# Further variables for all nodes (docs/configuration.md), such as CAUSEWAY_CACHE_BYTES or OTEL_EXPORTER_OTLP_ENDPOINT.
+settings: {}

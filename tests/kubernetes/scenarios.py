@@ -1,0 +1,223 @@
+"""Runs the commands of deploy/kubernetes/README.md on a real Kubernetes: `scenarios.py IMAGE SCRATCH [SCENARIO...]`.
+
+`tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`, and
+SCRATCH/0.2.0 has the manifests of that release. The scenarios mostly wait, so they run at once, in separate namespaces.
+"""
+
+import json
+import re
+import shutil
+import sys
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import readme
+from load import Clients
+from operator_shell import REQUESTS, Shell, blocks_run, until
+
+UPGRADE = "helm upgrade causeway deploy/helm/causeway --reuse-values"
+NewShell = Callable[[str], Shell]
+
+
+def until_ready(shell: Shell, pod: str) -> None:
+    shell.run(f"kubectl wait pod/{pod} --for create; kubectl wait pod/{pod} --for condition=Ready --timeout 5m")
+
+
+def evict(shell: Shell, pod: str) -> None:
+    """Evicts a pod as `kubectl drain` does: as soon as the disruption budget allows it."""
+    eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+    command = f"kubectl create --raw /api/v1/namespaces/{shell.namespace}/pods/{pod}/eviction -f - <<<'{eviction}'"
+    until(f"{pod} is evicted", lambda: shell.attempt(command).returncode == 0)
+
+
+def evictions(new_shell: NewShell) -> None:
+    shell = new_shell("causeway")
+    assert shell.follow("Install").endswith("hello")
+    clients = Clients(shell)
+    clients.seed()
+    with clients.under_load():
+        for node in range(3):
+            evict(shell, f"causeway-{node}")
+        until("all pods are ready", lambda: sum(pod.is_ready for pod in clients.current_pods()) == 3)
+        shell.say("three evictions")
+    with clients.under_load():
+        volume = shell.volumes()["data-causeway-1"]
+        shell.follow("A lost volume")
+        until_ready(shell, "causeway-1")
+        assert shell.volumes()["data-causeway-1"] != volume
+    with clients.under_load():
+        shell.follow("Upgrade")
+    history = shell.run("kubectl get controllerrevisions --output yaml")
+    assert f"{shell.repository}:next" in history
+
+
+def grow_and_shrink(shell: Shell, clients: Clients) -> None:
+    volumes = shell.volumes()
+    shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
+    with clients.under_load():
+        assert shell.follow("Scaling", 0).count("0,1,2,3") == 4
+    assert shell.get("pvc data-causeway-3")["spec"]["resources"]["requests"]["storage"] == "100Gi"
+    shell.refused(f"{UPGRADE} --set replicas=3", "acks=majority")
+    shell.refused(f"{UPGRADE} --set 'replicas=3,removed={{3}}'", "acks=majority")
+    with clients.under_load():
+        shell.follow("Scaling", 1)
+    assert shell.volumes() == volumes and len(clients.current_pods()) == 3
+
+
+def scaling(new_shell: NewShell) -> None:
+    shell = new_shell("scaling")
+    shell.install()
+    clients = Clients(shell)
+    clients.seed()
+    grow_and_shrink(shell, clients)
+    shell.run(f"{UPGRADE} --set-json 'removed=[]' --set joining=1 --wait")
+    shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never answered")
+    with clients.watching():
+        shell.run(f"{UPGRADE} --set joining=0,replicas=4")
+        until_ready(shell, "causeway-3")
+
+
+def restore(shell: Shell, clients: Clients, heading: str) -> None:
+    """Runs the second block below the heading, which must return all nodes to a backup that has every earlier write."""
+    shell.run("kubectl exec causeway-0 -- /causeway set later value")
+    volumes = shell.volumes()
+    with clients.watching():
+        shell.follow(heading, 1)
+    assert volumes.items() & shell.volumes().items() == {("causeway-backups", volumes["causeway-backups"])}
+    pods = clients.current_pods()
+    assert len(pods) == 3 and not any("later" in clients.keys(pod.address) for pod in pods)
+
+
+def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
+    shell = new_shell("secure")
+    shell.install()
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    shell.run(f"""
+        {request} -subj /CN=authority -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign
+        {request} -subj /CN=nodes -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key \
+          -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
+          -addext 'subjectAltName=DNS:*.secure.svc'""")
+    shell.follow("TLS and tokens")
+    clients = Clients(shell)
+    for token, status in [(None, 401), ((shell.directory / "metrics").read_text().strip(), 200)]:
+        prometheus = Clients(shell)
+        prometheus.token = token
+        assert prometheus.ask(prometheus.service, "/metrics")[0] == status
+    clients.seed()
+    with clients.under_load():
+        shell.run("kubectl delete pod causeway-0")
+        until_ready(shell, "causeway-0")
+
+    assert re.search(r"^first\.backup +\d+", shell.follow("Backups", 0), re.MULTILINE)
+    volumes, pods = shell.volumes(), clients.current_pods()
+    shell.refused("deploy/kubernetes/restore-backup mistyped.backup", "No such file")
+    assert (shell.volumes(), clients.current_pods()) == (volumes, pods)
+    restore(shell, clients, "Backups")
+    # The script has scaled the StatefulSet. Helm must still be able to.
+    shell.run(f"{UPGRADE} --set joining=1; {UPGRADE} --set joining=0,replicas=4")
+    shell.run("helm uninstall causeway")
+    assert volumes.keys() <= shell.volumes().keys()
+
+
+def kustomize(new_shell: NewShell) -> None:
+    shell = new_shell("kustomize")
+    shell.prepare()
+    manifests = shell.directory / "deploy/kubernetes"
+    current = manifests.rename(shell.directory / "current")
+    shutil.copytree(shell.directory.parent / "0.2.0", manifests)
+    (manifests / "overlays/mine").mkdir()
+    images = [{"name": "causeway", "newName": shell.repository, "newTag": shell.tag}]
+    changes = {
+        "/spec/template/spec/topologySpreadConstraints/0/whenUnsatisfiable": "ScheduleAnyway",
+        "/spec/template/spec/containers/0/resources/requests": REQUESTS,
+    }
+    patch = json.dumps([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
+    overlay = {
+        "namespace": shell.namespace,
+        "resources": ["../../base"],
+        "components": ["../../components/backup"],
+        "images": images,
+        "configMapGenerator": [{"name": "causeway", "behavior": "merge", "literals": ["CAUSEWAY_RESOLVE=newest"]}],
+        "patches": [{"target": {"kind": "StatefulSet", "name": "causeway"}, "patch": patch}],
+    }
+    shell.write("deploy/kubernetes/overlays/mine/kustomization.yaml", overlay)
+    shell.follow("Kustomize", 0)
+    clients = Clients(shell)
+    clients.seed()
+    volumes = shell.volumes()
+
+    shutil.copytree(current, manifests, dirs_exist_ok=True)
+    with clients.watching(clients.write_to_service, clients.write_with_majority):
+        shell.follow("Kustomize", 0)
+    assert shell.volumes() == volumes
+    assert shell.run("kubectl get pods --output yaml").count("path: /readyz/strict") == 3
+
+    shell.run("kubectl create job first --from cronjob/causeway-backup")
+    shell.run("kubectl wait job/first --for condition=Complete --timeout 5m")
+    shell.refused(readme.BLOCKS["Kustomize", 1], "the image of the nodes")
+    shell.write("deploy/kubernetes/restore/kustomization.yaml", {"resources": ["restore.yaml"], "images": images})
+    restore(shell, clients, "Kustomize")
+
+    volumes = shell.volumes()
+    shell.run("sed -i s/100Gi/10Gi/ values.yaml")
+    with clients.watching(clients.write_to_service, clients.write_with_majority):
+        shell.follow("Kustomize", 2)
+    assert shell.volumes() == volumes
+    clients.find_services()
+    with clients.under_load():
+        until("a Redis client has written", lambda: clients.counts["Redis writes and reads"])
+
+
+def sites(new_shell: NewShell) -> None:
+    east, west = new_shell("east"), new_shell("west")
+    east.install()
+    west.prepare()
+    for name in ["east.yaml", "west.yaml"]:
+        # The cluster has no load balancers, so the names lead to the exposed Services themselves.
+        text = re.sub(r"(\d)\.(east|west)\.example\.org", r"\1-peer.\2.svc", json.dumps(readme.FILES[name]))
+        east.write(name, json.loads(text))
+    clients = Clients(east, west)
+    clients.seed()
+    with clients.watching(clients.write_to_service, clients.write_by_sentinel):
+        east.follow("Sites")
+    assert west.run("kubectl exec causeway-10 -- /causeway members").count("0,1,2,10,11,12") == 6
+    with clients.under_load():
+        west.run("kubectl delete pod causeway-11")
+        until_ready(west, "causeway-11")
+    west.refused(f"{UPGRADE} --set site.firstId=20", "can't change")
+
+
+def main(image: str, scratch: str, *names: str) -> None:
+    scenarios = [evictions, scaling, backups_with_tls_and_tokens, kustomize, sites]
+
+    def passes(scenario: Callable[[NewShell], None]) -> bool:
+        shells: list[Shell] = []
+
+        def new_shell(namespace: str) -> Shell:
+            shells.append(Shell(namespace, Path(scratch), image))
+            return shells[-1]
+
+        try:
+            scenario(new_shell)
+        except Exception:
+            state = "kubectl get pods,pvc; kubectl logs --selector app.kubernetes.io/name=causeway --prefix --tail 8"
+            found = "".join(shell.attempt(state).stdout for shell in shells)
+            print(f"{scenario.__name__} FAILED\n{traceback.format_exc()}{found}", flush=True)
+            return False
+        shells[0].say(f"{scenario.__name__} passed")
+        for shell in shells:
+            shell.run(f"kubectl delete namespace {shell.namespace} --wait=false")
+        return True
+
+    with ThreadPoolExecutor(len(scenarios)) as threads:
+        results = list(threads.map(passes, [each for each in scenarios if not names or each.__name__ in names]))
+    if not results or not all(results):
+        sys.exit("a scenario has failed")
+    if not names and blocks_run != readme.BLOCKS.keys():
+        sys.exit(f"no scenario runs these blocks of the README: {readme.BLOCKS.keys() - blocks_run}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,155 @@
+"""What the real cluster of scenarios.py does not show: other versions, network policies, monitoring, wrong values."""
+
+import json
+import re
+import subprocess
+from typing import Any
+
+import kubernetes_validate
+import pytest
+import yaml
+
+from readme import ROOT
+
+CHART = ROOT / "deploy/helm/causeway"
+OLDEST = "1.30"
+NODES = {"matchLabels": {"app.kubernetes.io/name": "shop-causeway"}}
+OTHER_SITE = [{"ipBlock": {"cidr": "192.0.2.0/24"}}]
+EVERYTHING = {
+    "image": {"pullSecrets": ["registry"]},
+    "joining": 1,
+    "removed": [2],
+    "storage": {"className": "fast"},
+    "scheduling": {
+        "minHosts": 3,
+        "affinity": {"podAntiAffinity": {}},
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "storage", "operator": "Exists"}],
+        "priorityClassName": "high",
+    },
+    "podLabels": {"team": "shop"},
+    "podAnnotations": {"team": "shop"},
+    "service": {"annotations": {"team": "shop"}},
+    "redis": {"advertise": "redis-{id}.example.org:6379"},
+    "tls": {"secretName": "tls"},
+    "tokens": {"secretName": "tokens"},
+    "backup": {"enabled": True},
+    "restoreFile": "first.backup",
+    "monitoring": {part: {"enabled": True} for part in ["serviceMonitor", "prometheusRule", "dashboard"]},
+    "site": {
+        "firstId": 10,
+        "peers": {"0": "east.example.org:7100"},
+        "expose": {"enabled": True, "annotations": {"name": "n{id}"}, "loadBalancerSourceRanges": ["192.0.2.0/24"]},
+    },
+    "networkPolicy": {"sites": OTHER_SITE, "egress": [{"ports": [{"port": 4317}]}]},
+    "settings": {"CAUSEWAY_CACHE_BYTES": 1 << 30, "CAUSEWAY_LOG_FORMAT": "pretty"},
+}
+
+Documents = dict[tuple[str, str], Any]
+
+
+def template(values: Any, *options: str) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", "shop", str(CHART), "--kube-version", OLDEST, "--values", "-", *options]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
+
+
+def documents(done: subprocess.CompletedProcess[str]) -> Documents:
+    assert (done.returncode, done.stderr) == (0, "")
+    return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(done.stdout)}
+
+
+def assert_valid(rendered: Documents) -> None:
+    for document in rendered.values():
+        if document["apiVersion"] != "monitoring.coreos.com/v1":
+            for version in [OLDEST, kubernetes_validate.latest_version()]:
+                kubernetes_validate.validate(document, version, strict=True)
+
+
+@pytest.fixture(scope="module")
+def everything() -> Documents:
+    return documents(template(EVERYTHING, "--namespace", "west"))
+
+
+def test_chart_fits_the_oldest_and_newest_kubernetes(everything: Documents) -> None:
+    assert_valid(everything)
+
+
+def test_example_overlay_is_valid() -> None:
+    command = ["kubectl", "kustomize", str(ROOT / "deploy/kubernetes/overlays/example")]
+    assert_valid(documents(subprocess.run(command, capture_output=True, text=True)))
+
+
+def test_kustomizations_name_all_their_files() -> None:
+    for kustomization in (ROOT / "deploy/kubernetes").rglob("kustomization.yaml"):
+        listed = yaml.safe_load(kustomization.read_text())
+        named = {*listed.get("resources", []), *(patch["path"] for patch in listed.get("patches", []))}
+        files = {file.name for file in kustomization.parent.glob("*.yaml")} - {kustomization.name}
+        assert files == {name for name in named if name.endswith(".yaml")}
+
+
+def test_chart_has_the_version_of_the_product() -> None:
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    version = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[0]
+    assert chart["version"] == chart["appVersion"] == version
+
+
+def test_settings_are_derived(everything: Documents) -> None:
+    settings = everything["ConfigMap", "shop-causeway"]["data"]
+    own = [f"{node}=https://shop-causeway-{node}.west.svc:7000" for node in range(10, 14)]
+    assert settings["CAUSEWAY_PEERS"].split(",") == [*own, "0=https://east.example.org:7100"]
+    assert settings["CAUSEWAY_REMOVED"] == "2"
+    assert (settings["CAUSEWAY_CACHE_BYTES"], settings["CAUSEWAY_LOG_FORMAT"]) == ("1073741824", "pretty")
+    assert everything["Service", "shop-causeway-11-peer"]["metadata"]["annotations"] == {"name": "n11"}
+
+
+def test_only_nodes_and_sites_reach_the_peer_port(everything: Documents) -> None:
+    policies = [document["spec"] for (kind, _), document in everything.items() if kind == "NetworkPolicy"]
+    assert all(policy["podSelector"] == NODES for policy in policies)
+    rules = [rule for policy in policies for rule in policy["ingress"]]
+    assert all(rule["from"] and rule["ports"] for rule in rules)
+    peers = [rule["from"] for rule in rules if {"port": "peers"} in rule["ports"]]
+    assert peers == [[{"podSelector": NODES}], OTHER_SITE]
+    egress = everything["NetworkPolicy", "shop-causeway"]["spec"]["egress"]
+    assert {"to": OTHER_SITE, "ports": [{"port": 7000}, {"port": 7100}]} in egress
+
+
+def test_prometheus_scrapes_each_node_once(everything: Documents) -> None:
+    monitor = everything["ServiceMonitor", "shop-causeway"]["spec"]
+    wanted = monitor["selector"]["matchLabels"].items()
+    services = {name: each for (kind, name), each in everything.items() if kind == "Service"}
+    assert [name for name, each in services.items() if wanted <= each["metadata"]["labels"].items()] == [
+        "shop-causeway-nodes"
+    ]
+    assert [endpoint["port"] for endpoint in monitor["endpoints"]] == ["clients"]
+
+
+def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
+    alerts = yaml.safe_load((ROOT / "deploy/prometheus/alerts.yml").read_text())
+    assert everything["PrometheusRule", "shop-causeway"]["spec"] == alerts
+    dashboard = everything["ConfigMap", "shop-causeway-dashboard"]["data"]["causeway.json"]
+    assert json.loads(dashboard) == json.loads((ROOT / "deploy/grafana/dashboard.json").read_text())
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"replicaCount": 5}, "replicaCount"),
+        ({"replicas": "three"}, "replicas"),
+        ({"replicas": 0}, "has no node"),
+        ({"storage": {"size": "10 GB"}}, "size"),
+        ({"backup": {"enable": True}}, "enable"),
+        ({"redis": {"advertise": "the-same-for-all:6379"}}, "advertise"),
+        ({"podLabels": {"app.kubernetes.io/name": "other"}}, "app.kubernetes.io/name"),
+        ({"settings": {"CAUSEWAY_PEERS": "0=http://a:1"}}, "CAUSEWAY_PEERS"),
+        ({"settings": {"cache_bytes": 1}}, "cache_bytes"),
+        ({"site": {"peers": {"10": "http://west:7000"}}}, "peers"),
+        ({"site": {"peers": {"west": "west:7000"}}}, "west"),
+        ({"site": {"peers": {"2": "west:7000"}}}, "belongs to this site"),
+        ({"site": {"peers": {"10": "west:7000"}}, "removed": [10]}, "both in"),
+        ({"removed": [1]}, "only the highest"),
+        ({"removed": [3], "joining": 1}, "while others are joining"),
+    ],
+)
+def test_wrong_values_are_refused(values: Any, reason: str) -> None:
+    done = template(values)
+    assert done.returncode != 0 and reason in done.stderr, done.stderr
