@@ -4,6 +4,7 @@
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
 //! transaction of the node, and becomes one op. Messages travel in ops, too, and reach subscribers through [`pubsub`].
+//! The port also answers as a Redis Sentinel ([`sentinel`]).
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
@@ -28,6 +29,7 @@ mod pubsub;
 mod repeats;
 mod reply;
 pub mod scripts;
+mod sentinel;
 mod socket;
 mod stats;
 mod telemetry;
@@ -44,11 +46,11 @@ use tokio::sync::Semaphore;
 use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
-use self::memory::Waitlists;
+use self::memory::{ALLOWANCE_BYTES, Waitlists};
 use self::pubsub::Broker;
 use self::scripts::{ScriptLimits, Scripts};
 use self::stats::ServerStats;
-use crate::budget::Budget;
+use crate::budget::{Budget, Lease};
 use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
 use crate::node::NodeHandle;
 use crate::security::auth::ClientAccess;
@@ -110,6 +112,19 @@ struct ServerState {
     started: Instant,
 }
 
+impl ServerState {
+    /// Counts memory that a connection keeps between commands. `purpose` completes the refusal.
+    fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
+        let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
+        lease.resize(bytes);
+        if !lease.fits() {
+            self.options.metrics.shared.refused_bodies.inc();
+            return Err(error::refusal("OOM", format!("there is no room {purpose} (CAUSEWAY_MAX_BODIES_BYTES)")));
+        }
+        Ok(lease)
+    }
+}
+
 impl RedisServer {
     /// `listener` has the options with which the server will be served.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
@@ -131,6 +146,11 @@ impl RedisServer {
             started: Instant::now(),
         }))
     }
+
+    /// Tells Sentinel clients of each change, until the node has ended.
+    pub async fn keep_announcing(self) {
+        sentinel::keep_announcing(self.0).await;
+    }
 }
 
 impl WireProtocol for RedisServer {
@@ -151,6 +171,13 @@ impl WireProtocol for RedisServer {
         closing: impl Future<Output = ()> + Send,
     ) {
         let registration = self.0.clients.register(endpoints);
+        let closing = async {
+            tokio::select! {
+                biased;
+                () = closing => {}
+                () = registration.entry.dismissal.notified() => {}
+            }
+        };
         // An error means that the client is gone or too slow. A log line for each would flood the log.
         let _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing).await;
     }
