@@ -123,6 +123,7 @@ class Clients:
         """Runs the writers during the block, and fails if a pod is ready without the seed, or a write is lost."""
         self.stop.clear()
         self.counts.clear()
+        self.pods.clear()
         command = "get pods --selector app.kubernetes.io/name=causeway --watch --output".split()
         watches = [
             subprocess.Popen(["kubectl", *command, 'jsonpath={@}{"\\n"}'], env=site.environment, stdout=subprocess.PIPE)
@@ -132,6 +133,7 @@ class Clients:
             running = [threads.submit(self.check_ready_pods, watch) for watch in watches]
             running += map(threads.submit, writers)
             try:
+                until("the watch has begun", lambda: self.pods or any(thread.done() for thread in running))
                 yield
             finally:
                 self.stop.set()

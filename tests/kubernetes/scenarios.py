@@ -86,6 +86,8 @@ def restore(shell: Shell, clients: Clients, heading: str) -> None:
     with clients.watching():
         shell.follow(heading, 1)
     assert volumes.items() & shell.volumes().items() == {("causeway-backups", volumes["causeway-backups"])}
+    managers = shell.get("statefulset/causeway --show-managed-fields")["metadata"]["managedFields"]
+    assert all(manager.get("subresource") != "scale" for manager in managers)
     pods = clients.current_pods()
     assert len(pods) == 3 and not any("later" in clients.keys(pod.address) for pod in pods)
 
@@ -117,6 +119,7 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
     restore(shell, clients, "Backups")
     # The script has scaled the StatefulSet. Helm must still be able to.
     shell.run(f"{UPGRADE} --set joining=1; {UPGRADE} --set joining=0,replicas=4")
+    assert shell.get("statefulset/causeway")["spec"]["replicas"] == 4
     shell.run("helm uninstall causeway")
     assert volumes.keys() <= shell.volumes().keys()
 
@@ -162,6 +165,7 @@ def kustomize(new_shell: NewShell) -> None:
 
     volumes = shell.volumes()
     shell.run("sed -i s/100Gi/10Gi/ values.yaml")
+    shell.refused(f"{readme.BLOCKS['Kustomize', 2].strip()} --set replicas=2", "set replicas=3")
     with clients.watching(clients.write_to_service, clients.write_with_majority):
         shell.follow("Kustomize", 2)
     assert shell.volumes() == volumes

@@ -29,7 +29,11 @@
 {{- $name := include "causeway.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $settings := lookup "v1" "ConfigMap" .Release.Namespace $name }}
-{{- if and $set $settings }}
+{{- if and $set (not $settings) }}
+{{- if ne (int $set.spec.replicas) (int .Values.replicas) }}
+{{- fail (printf "to take over the running nodes, set replicas=%d" (int $set.spec.replicas)) }}
+{{- end }}
+{{- else if $set }}
 {{- $first := int .Values.site.firstId }}
 {{- $running := int $set.spec.replicas }}
 {{- $wanted := int .Values.replicas }}
