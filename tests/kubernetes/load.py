@@ -19,7 +19,7 @@ import redis
 from operator_shell import Shell, until
 
 SEED_KEYS = [f"seed/{number:04}" for number in range(5000)]
-PAUSE_SECONDS = 0.1
+PAUSE_SECONDS = 0.2
 NO_ANSWER = (OSError, http.client.HTTPException)
 
 # The test runs in the cluster's network, but without its DNS.

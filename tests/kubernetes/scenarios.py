@@ -1,7 +1,7 @@
 """Runs the commands of deploy/kubernetes/README.md on a real Kubernetes: `scenarios.py IMAGE SCRATCH [SCENARIO...]`.
 
 `tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`, and
-SCRATCH/0.2.0 has the manifests of that release. The scenarios mostly wait, so they run at once, in separate namespaces.
+SCRATCH/0.2.0 has the manifests of that release. The scenarios mostly wait, so several run at once, in namespaces.
 """
 
 import json
@@ -18,6 +18,8 @@ from load import Clients
 from operator_shell import REQUESTS, Shell, blocks_run, until
 
 UPGRADE = "helm upgrade causeway deploy/helm/causeway --reuse-values"
+# A node that gets too little CPU takes its peers for away, and is then ready without their data.
+AT_ONCE = 3
 NewShell = Callable[[str], Shell]
 
 
@@ -194,7 +196,7 @@ def sites(new_shell: NewShell) -> None:
 
 
 def main(image: str, scratch: str, *names: str) -> None:
-    scenarios = [evictions, scaling, backups_with_tls_and_tokens, kustomize, sites]
+    scenarios = [kustomize, scaling, backups_with_tls_and_tokens, evictions, sites]
 
     def passes(scenario: Callable[[NewShell], None]) -> bool:
         shells: list[Shell] = []
@@ -210,12 +212,13 @@ def main(image: str, scratch: str, *names: str) -> None:
             found = "".join(shell.attempt(state).stdout for shell in shells)
             print(f"{scenario.__name__} FAILED\n{traceback.format_exc()}{found}", flush=True)
             return False
+        finally:
+            for shell in shells:
+                shell.attempt(f"kubectl delete namespace {shell.namespace} --wait=false")
         shells[0].say(f"{scenario.__name__} passed")
-        for shell in shells:
-            shell.run(f"kubectl delete namespace {shell.namespace} --wait=false")
         return True
 
-    with ThreadPoolExecutor(len(scenarios)) as threads:
+    with ThreadPoolExecutor(AT_ONCE) as threads:
         results = list(threads.map(passes, [each for each in scenarios if not names or each.__name__ in names]))
     if not results or not all(results):
         sys.exit("a scenario has failed")

@@ -3,7 +3,7 @@
 
 release_steps=(
   tools build licences kubernetes docs client package static conformance metrics upgrades openapi generated redis benches console
-  'long&' compose pods swarm guide dockerfile
+  pods 'long&' compose swarm guide dockerfile
 )
 
 step_licences() {
