@@ -126,6 +126,10 @@ step_redis() {
     need_package node nodejs
     need_packages git php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
     need_redis_server
+    need_image "$binary"
+    need_compose_project
+    need_compose
+    export CAUSEWAY_TEST_COMPOSE="${compose[*]} --project-name $COMPOSE_PROJECT_NAME"
     mkdir "$CAUSEWAY_TEST_KITS"
     for kit in node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
@@ -226,7 +230,7 @@ step_swarm() {
   trap 'end_swarm $?' EXIT
   for node in 0 1 2; do
     docker node update --label-add "causeway.node$node=true" "$host" >/dev/null
-    export "CAUSEWAY_PORT_$node=1800$node"
+    export "CAUSEWAY_PORT_$node=1800$node" "CAUSEWAY_REDIS_PORT_$node=1639$node"
   done
   export CAUSEWAY_EDGE_NETWORK=$stack-edge CAUSEWAY_REPLICATION_NETWORK=$stack-replication CAUSEWAY_SECRET_NAME=$stack
   python3 -c 'import secrets; print(secrets.token_hex(32))' | docker secret create "$stack" - >/dev/null
