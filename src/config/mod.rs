@@ -256,7 +256,11 @@ fn take_listen(values: &mut MergedValues) -> Option<SocketAddr> {
 fn take_redis_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
     let listen = values.optional_text("redis_listen", parse::address);
     match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
-        (Some(None), Some(_)) => (None, values.invalid("redis_advertise", "that CAUSEWAY_REDIS_LISTEN is set too")),
+        // No error, because an override of docker-compose.yml may only close the port.
+        (Some(None), Some(_)) => {
+            values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
+            (None, None)
+        }
         (listen, advertise) => (listen.flatten(), advertise),
     }
 }

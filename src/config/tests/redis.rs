@@ -24,9 +24,11 @@ fn advertised_address_is_one_that_clients_can_use() {
         assert_eq!(load(&with(value)).unwrap().redis_advertise, Some((host.to_owned(), 1)));
     }
     let wrong = ["node0", "0.0.0.0:6379", "[::]:6379", "10.0.0.1:0", "redis://node0:6379", "a b:1"].map(with);
-    for sources in wrong.into_iter().chain([node0(&[(NAME, "node0:6379")])]) {
+    for sources in wrong {
         assert!(matches!(&problems(&sources)[..], [problem] if problem.contains(NAME)), "{:?}", problems(&sources));
     }
+    let closed = load(&node0(&[(NAME, "node0:6379")])).unwrap();
+    assert!(closed.redis_advertise.is_none() && closed.warnings[0].contains(NAME));
 }
 
 #[test]
