@@ -25,7 +25,7 @@ use crate::security::tls::CertifiedIdentity;
 /// The arguments of `causeway copy`.
 #[derive(Clone, Debug, Args)]
 pub struct CopyArgs {
-    /// The source: redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS; without a database, all
+    /// The source: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or rediss:// for TLS; without a database, all
     from: String,
     /// The target, in the same form; without a database, each key keeps its own
     to: String,

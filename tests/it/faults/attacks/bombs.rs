@@ -289,5 +289,5 @@ async fn peer_port_refuses_bombs_by_their_headers() {
     let target = Target::start().await;
     target.withstands(target.peers, to_peers()).await;
     let refused = target.node.api.metric("causeway_peer_refusals_total{reason=\"secret-missing\"}").await;
-    assert_eq!(refused, Some(16.0 * (1 + TIMES) as f64));
+    assert_eq!(refused, Some(20.0 * (1 + TIMES) as f64));
 }
