@@ -26,6 +26,7 @@ use tokio::task::JoinHandle;
 
 use crate::support::api::client;
 use crate::support::document::Document;
+use crate::support::until_opened;
 
 pub(crate) use faults::Faulty;
 
@@ -105,7 +106,7 @@ impl Node {
     /// Does the same in an existing directory, which may contain data.
     pub(crate) async fn on(directory: TempDir, id: u32, members: u32, setup: Setup) -> Self {
         let identity = StoreIdentity { cluster: CLUSTER.to_owned(), node: NodeId(id) };
-        let (storage, recovered) = DiskStorage::open(directory.path(), &identity).unwrap();
+        let (storage, recovered) = until_opened(|| DiskStorage::open(directory.path(), &identity)).await;
         let node = Self::start(id, members, Arc::new(storage), recovered, setup).await;
         Self { directory: Some(directory), ..node }
     }

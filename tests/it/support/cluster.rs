@@ -107,6 +107,10 @@ impl Cluster {
     /// Waits until all nodes have the same ops, and checks that they store the same data.
     pub(crate) async fn until_converged(&self) {
         let fingerprints = async || {
+            // A fingerprint reads all data, so one early round of them could use up the patience.
+            if !self.vectors().await.windows(2).all(|pair| pair[0] == pair[1]) {
+                return None;
+            }
             let mut all = Vec::new();
             for node in &self.nodes {
                 all.push(node.api.get("/fingerprint").await.json());

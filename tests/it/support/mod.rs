@@ -21,6 +21,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use causeway::storage::OpenError;
 use tokio::runtime::{Builder, Runtime};
 use tracing::Dispatch;
 use tracing::dispatcher::set_default;
@@ -85,4 +86,13 @@ pub(crate) fn setting(name: &str) -> String {
 /// Returns the revision that the tested binary names. Only the static binary has one.
 pub(crate) fn revision() -> Option<String> {
     std::env::var("CAUSEWAY_TEST_REVISION").ok().filter(|revision| revision != "unknown")
+}
+
+/// Opens a data directory in this process. Tasks of a stopped node may still use it for a moment.
+pub(crate) async fn until_opened<T>(open: impl Fn() -> Result<T, OpenError>) -> T {
+    let attempt = async || match open() {
+        Err(OpenError::InUse { .. }) => None,
+        opened => Some(opened.unwrap()),
+    };
+    until(attempt, async || "the directory is in use".to_owned()).await
 }

@@ -3,6 +3,8 @@
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 
+use super::PATIENCE;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) name: String,
@@ -31,7 +33,11 @@ pub(crate) struct Events {
 impl Events {
     /// Sends a request and returns the event stream, or the response if its status is not 200.
     pub(crate) async fn open(request: RequestBuilder) -> Result<Result<Self, Response>, reqwest::Error> {
-        let response = request.send().await?;
+        let (client, request) = request.build_split();
+        let mut request = request?;
+        // The timeout covers the whole stream, which stays open during all the waits of a test.
+        request.timeout_mut().get_or_insert(10 * PATIENCE);
+        let response = client.execute(request).await?;
         if response.status() != 200 {
             return Ok(Err(response));
         }

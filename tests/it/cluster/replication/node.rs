@@ -12,7 +12,7 @@ use causeway::node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAtte
 use causeway::observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway::replica::{LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible};
 use causeway::replication::{self, EndpointOptions, SenderOptions};
-use causeway::storage::{DiskOptions, DiskStorage, OpenError, Storage, StoreIdentity};
+use causeway::storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -23,7 +23,7 @@ use tracing::{Dispatch, Span};
 
 use crate::support::api::{Answer, Api, send};
 use crate::support::link::Link;
-use crate::support::{PATIENCE, runtime_with, until};
+use crate::support::{PATIENCE, runtime_with, until, until_opened};
 
 /// How to start a node; can be used repeatedly with the same data.
 #[derive(Clone)]
@@ -126,12 +126,7 @@ impl Setup {
 
     async fn open(&self) -> (DiskStorage, Recovered) {
         let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
-        // Tasks of the previous start may still use the directory for a moment.
-        let open = || match DiskStorage::open_with(&self.directory, &identity, self.disk) {
-            Err(OpenError::InUse { .. }) => None,
-            opened => Some(opened.unwrap()),
-        };
-        until(async || open(), async || "the directory is in use".to_owned()).await
+        until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await
     }
 
     fn start_on(&self, storage: Arc<dyn Storage>, recovered: Recovered, observer: Arc<dyn Observer>) -> RunningNode {
