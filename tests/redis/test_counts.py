@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from nodes import Cluster
-from support import DJANGO, FLASK, NODE, get, sites_at
+from support import DJANGO, FLASK, NODE, ask, get, sites_at
 
 # The heading in the page, the file in apps/, and its command.
 LIMITERS = {
@@ -21,6 +21,10 @@ LIMIT = 100
 
 @pytest.fixture
 def sites(cluster: Cluster, library: str) -> Iterator[list[str]]:
+    # The strategies of Flask-Limiter use the same keys, with different types.
+    cluster.until_equal()
+    ask(cluster.nodes[0], "FLUSHALL")
+    cluster.until_equal()
     with sites_at(cluster.nodes, library, *APPS[library]) as sites:
         yield sites
 
