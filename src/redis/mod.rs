@@ -36,7 +36,10 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Instant;
 
 use opentelemetry_sdk::trace::Sampler;
@@ -171,13 +174,12 @@ impl WireProtocol for RedisServer {
         closing: impl Future<Output = ()> + Send,
     ) {
         let registration = self.0.clients.register(endpoints);
-        let closing = async {
-            tokio::select! {
-                biased;
-                () = closing => {}
-                () = registration.entry.dismissal.notified() => {}
-            }
-        };
+        // Each call that takes a future keeps a copy of it, for every connection. Pinned, these are only references.
+        let (mut closing, mut dismissal) = (pin!(closing), pin!(registration.entry.dismissal.notified()));
+        let closing = poll_fn(|cx| match closing.as_mut().poll(cx) {
+            Poll::Pending => dismissal.as_mut().poll(cx),
+            ready => ready,
+        });
         // An error means that the client is gone or too slow. A log line for each would flood the log.
         let _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing).await;
     }
