@@ -91,7 +91,8 @@ pub fn start(
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
     let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
-    let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()]);
+    let disk_reserve =
+        disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()], transfers.clone());
     let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: events.clone() };
     let owner = Owner {
         own: members.own,
@@ -139,11 +140,17 @@ pub fn start(
     Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
 }
 
-fn disk_reserve(min_free_bytes: u64, storage: Arc<dyn Storage>, waiting: [Arc<Admission>; 2]) -> Arc<DiskReserve> {
+fn disk_reserve(
+    min_free_bytes: u64,
+    storage: Arc<dyn Storage>,
+    waiting: [Arc<Admission>; 2],
+    transfers: Arc<Transfers>,
+) -> Arc<DiskReserve> {
     Arc::new(DiskReserve::new(min_free_bytes, move || {
         // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
         let free = storage.disk_space().map_or(u64::MAX, |space| space.free);
-        free.saturating_sub(waiting.iter().map(|admission| admission.bytes() as u64).sum())
+        let waiting: u64 = waiting.iter().map(|admission| admission.bytes() as u64).sum();
+        free.saturating_sub(waiting + transfers.unflushed_bytes())
     }))
 }
 

@@ -1,4 +1,4 @@
-//! The progress of state transfers, for people to see.
+//! The progress of state transfers, for people to see and for the disk reserve.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -51,6 +51,8 @@ pub(crate) struct Transfers {
     incoming: Mutex<Option<TransferProgress>>,
     /// Whether `incoming` is set. Every read checks this, so it needs no lock.
     is_receiving_state: AtomicBool,
+    /// The bytes of the incoming state that were taken, and that the disk has yet to get.
+    unflushed_bytes: AtomicU64,
     sent: TransferCounter,
     received: TransferCounter,
 }
@@ -74,6 +76,7 @@ impl Transfers {
             sending: Mutex::new(vec![None; peers]),
             incoming: Mutex::default(),
             is_receiving_state: AtomicBool::new(false),
+            unflushed_bytes: AtomicU64::new(0),
             sent: TransferCounter::default(),
             received: TransferCounter::default(),
         }
@@ -89,6 +92,17 @@ impl Transfers {
         let mut incoming = lock(&self.incoming);
         self.is_receiving_state.store(progress.is_some(), Ordering::Release);
         *incoming = progress;
+        if progress.is_none() {
+            self.set_unflushed_bytes(0);
+        }
+    }
+
+    pub(crate) fn set_unflushed_bytes(&self, bytes: u64) {
+        self.unflushed_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
+        self.unflushed_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_receiving_state(&self) -> bool {

@@ -144,6 +144,7 @@ impl TransferReceiver {
         if is_last.is_ok() {
             self.transfers.note_received(keys, bytes);
             self.transfers.set_incoming(Some(incoming.progress));
+            self.transfers.set_unflushed_bytes(incoming.builder.unflushed_bytes());
         }
         match is_last {
             Ok(false) => Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone()))),

@@ -142,6 +142,11 @@ impl Engine {
         self.buffer().memory_bytes() + self.pointed_bytes.load(Relaxed) >= self.write_buffer_bytes
     }
 
+    /// Returns about how many bytes the next flushes will write.
+    pub(super) fn unflushed_bytes(&self) -> u64 {
+        self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum()
+    }
+
     /// Returns the last write that all readers see, and that a restart finds in the tables.
     pub(super) fn settled(&self) -> SeqNo {
         self.versions.oldest_needed().min(self.tree.get_highest_persisted_seqno().unwrap_or(0))

@@ -154,6 +154,11 @@ impl StateBuilder {
         written.write()
     }
 
+    /// Returns about how many bytes of the new state are only in memory.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.generation.engine().unflushed_bytes()
+    }
+
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
     /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
     pub fn replay_log(&mut self) -> Result<u64, StorageError> {

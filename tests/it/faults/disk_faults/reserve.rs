@@ -269,9 +269,10 @@ async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
     while small.batches * BATCH * VALUE_BYTES < 30 * MIB {
         assert!(small.write(&mut peer, ""));
     }
-    let has_refused =
-        async || small.cluster.api(1).get("/metrics").await.body.contains("\"unavailable\"").then_some(());
-    until(has_refused, async || small.cluster.nodes[0].log()).await;
+    // The state does not fit either, though a write buffer could hold all of it.
+    let full = &small.cluster.nodes[0];
+    let has_dropped = async || full.log().contains("a state transfer was dropped").then_some(());
+    until(has_dropped, async || full.log()).await;
     peer.call("FLUSHALL; SET stays v");
     small.until_recovered(1).await;
 }
