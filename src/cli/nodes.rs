@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 
 use super::failure::CommandError;
 use crate::security::secrets::clean_pem;
-use crate::security::tls::{self, InvalidTlsFile, ServerTrust, TrustedAuthorities};
+use crate::security::tls::{self, CertifiedIdentity, InvalidTlsFile, ServerTrust, TrustedAuthorities};
 
 /// The node that this environment configures.
 #[derive(Clone, Debug)]
@@ -52,14 +52,14 @@ impl NodeAddresses {
         let urls = named.into_iter().map(url_of).collect::<Result<Vec<_>, _>>()?;
         let is_secure = urls.iter().any(|url| url.starts_with("https:"));
         let authorities = match self.ca_file.as_ref().filter(|path| is_secure && !path.is_empty()).map(Path::new) {
-            Some(path) => Some(TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))?),
+            Some(path) => Some(read_authorities(path)?),
             None if is_secure => {
                 let why = "https:// needs a certificate authority: set --ca-file or CAUSEWAY_TLS_CA_FILE";
                 return Err(CommandError::Usage(why.to_owned()));
             }
             None => None,
         };
-        Ok((urls, tls_config(ServerTrust::Authorities(authorities.as_ref()))?))
+        Ok((urls, tls_config(ServerTrust::Authorities(authorities.as_ref()), None)?))
     }
 }
 
@@ -73,9 +73,10 @@ impl EnvironmentNode {
     /// Returns a TLS configuration that trusts only the node's configured certificate. This certificate need not be
     /// valid for the local address.
     fn tls_config(&self) -> Result<ClientConfig, CommandError> {
-        let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None)) };
+        let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None), None) };
         let certificates = tls::certificates(&read_pem(path)?).map_err(|why| unusable(path, &why))?;
-        tls_config(certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate))
+        let trust = certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate);
+        tls_config(trust, None)
     }
 }
 
@@ -83,13 +84,20 @@ pub(super) fn read_pem(path: &Path) -> Result<Vec<u8>, CommandError> {
     Ok(clean_pem(&fs::read(path).map_err(CommandError::file(path))?).into_bytes())
 }
 
+pub(super) fn read_authorities(path: &Path) -> Result<TrustedAuthorities, CommandError> {
+    TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))
+}
+
 pub(super) fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
     CommandError::Usage(format!("{} {why}", path.display()))
 }
 
 /// Returns the TLS configuration for connections to servers that `trust` accepts.
-fn tls_config(trust: ServerTrust<'_>) -> Result<ClientConfig, CommandError> {
-    tls::calls(trust, None).map_err(|error| CommandError::Failed(format!("can't set up TLS: {error}")))
+pub(super) fn tls_config(
+    trust: ServerTrust<'_>,
+    identity: Option<&CertifiedIdentity>,
+) -> Result<ClientConfig, CommandError> {
+    tls::calls(trust, identity).map_err(|error| CommandError::Failed(format!("can't set up TLS: {error}")))
 }
 
 /// Returns the URL of a node, without a slash at its end.

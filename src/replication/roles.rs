@@ -27,7 +27,9 @@ pub(super) async fn keep_asking(link: LinkId, mut transport: Transport, node: No
         let (to, began) = (node.view().links[link.0].node.map(|node| node.0), Instant::now());
         let request = report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from });
         let answer = transport.role(request, PATIENCE).await.ok();
-        if !std::mem::replace(&mut has_failed, answer.is_none()) && has_failed {
+        let is_first_failure = answer.is_none() && !has_failed;
+        has_failed = answer.is_none();
+        if is_first_failure {
             continue;
         }
         node.heard_role(link, answer.map(|report| (report, began.elapsed())));

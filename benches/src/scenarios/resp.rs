@@ -182,7 +182,7 @@ fn compare_queues(bench: &mut Bench, systems: &[System]) -> Result<()> {
 fn limiter(node: &System, name: &str, script: &str, keys: u64) -> Result<RespLoad> {
     // Spaces would separate the words of the command.
     let load = format!("SCRIPT LOAD {}", script.replace(' ', "\t"));
-    let hash = redis::string_reply(node.ports[0], &load)?;
+    let hash: String = serde_json::from_value(redis::call(node.ports[0], &load)?)?;
     Ok(RespLoad {
         name: format!("a limiter's script with {name} on many counters"),
         command: format!("EVALSHA {hash} 1 {hash:.4}:{RANDOM} 3600000"),

@@ -1,16 +1,17 @@
 //! Redis, Valkey and Kvrocks, configured to sync every write before they answer, and requests in their protocol. Redis
 //! and Valkey never rewrite their log.
 
-use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use serde_json::Value;
 
 use super::{Shape, System, installed};
 use crate::load::{Amount, Keys, Pace, Protocol, Request, Right, Template, Workload, run};
 use crate::process::{PATIENCE, Process, free_ports};
+use crate::resp_client::RespClient;
 
 /// Starts those of Redis and Valkey that are installed, with these keys.
 pub fn start_all(directory: &Path, shape: Shape) -> Result<Vec<System>> {
@@ -55,27 +56,16 @@ pub fn connect(port: u16) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Sends a command on a new connection, and returns a function that reads a line of the reply.
-fn reply_lines(port: u16, command: &str) -> Result<impl FnMut() -> Result<String>> {
-    let mut stream = connect(port)?;
-    stream.write_all(encode(command).as_bytes())?;
-    let mut lines = BufReader::new(stream).lines();
-    Ok(move || Ok(lines.next().context("the server closed the connection")??))
+/// Sends a command on a new connection.
+pub fn call(port: u16, command: &str) -> Result<Value> {
+    RespClient::connect(([127, 0, 0, 1], port).into(), PATIENCE)?.call(command)
 }
 
 /// Sends a command on a new connection, and checks its reply.
 pub fn expect_number(port: u16, command: &str, expected: u64) -> Result<()> {
-    let reply = reply_lines(port, command)?()?;
-    ensure!(reply == format!(":{expected}"), "{command} is answered {reply:?} instead of {expected}");
+    let reply = call(port, command)?;
+    ensure!(reply == expected, "{command} is answered {reply} instead of {expected}");
     Ok(())
-}
-
-/// Sends a command on a new connection, and returns its reply, which must be a string of one line.
-pub fn string_reply(port: u16, command: &str) -> Result<String> {
-    let mut next_line = reply_lines(port, command)?;
-    let head = next_line()?;
-    ensure!(head.starts_with('$'), "{command} is answered {head:?}");
-    next_line()
 }
 
 /// A load of one or several kinds of requests.

@@ -14,9 +14,9 @@ use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
 use crate::cli::failure::CommandError;
-use crate::cli::nodes::{read_pem, unusable};
+use crate::cli::nodes::{read_authorities, tls_config};
 use crate::cli::output::shown_bytes;
-use crate::security::tls::{self, CertifiedIdentity, ServerTrust, TrustedAuthorities};
+use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -176,12 +176,8 @@ fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> Comman
 }
 
 fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CommandError> {
-    let authorities = match ca_file {
-        Some(path) => TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))?,
-        None => TrustedAuthorities::of_system(),
-    };
-    let config = tls::calls(ServerTrust::Authorities(Some(&authorities)), identity);
-    let mut config = config.map_err(|error| failed("can't set up TLS", error))?;
+    let authorities = ca_file.map_or_else(|| Ok(TrustedAuthorities::of_system()), read_authorities)?;
+    let mut config = tls_config(ServerTrust::Authorities(Some(&authorities)), identity)?;
     config.alpn_protocols.clear();
     Ok(Arc::new(config).into())
 }

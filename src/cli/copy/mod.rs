@@ -52,8 +52,6 @@ pub struct CopyArgs {
 /// A database of the source that has keys.
 struct Database {
     index: u64,
-    /// The index that its keys get at the target.
-    target: u64,
     keys: u64,
     /// How many hashes have fields with an expiry of their own.
     with_field_expiry: u64,
@@ -69,15 +67,12 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CommandError> {
     let mut source = RedisClient::connect(&from, copy.from_ca_file.as_deref(), identity.as_ref()).await?;
     let target = RedisClient::connect(&to, copy.to_ca_file.as_deref(), identity.as_ref()).await?;
     let mut databases = databases(&mut source, from.database.unwrap_or(0)).await?;
-    if let Some(index) = from.database {
-        databases.retain(|database| database.index == index);
-        databases.iter_mut().for_each(|database| database.target = to.database.unwrap_or(index));
-    }
+    databases.retain(|database| from.database.is_none_or(|index| database.index == index));
     let progress = Progress::new(databases.iter().map(|database| database.keys).sum());
     let mut transfer = Transfer::new(source, target, progress).await?;
     let mut has_checked = false;
-    for Database { index, target, keys, with_field_expiry } in databases {
-        if let Err(why) = transfer.select(index, target).await? {
+    for Database { index, keys, with_field_expiry } in databases {
+        if let Err(why) = transfer.select(index, to.database.unwrap_or(index)).await? {
             transfer.progress.leave_out(&format!("database {index} with {}", counted(keys, "key")), &why)?;
             continue;
         }
@@ -114,8 +109,7 @@ async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>
             |name| fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
         // The first name is that of Redis, the second that of Valkey.
         let with_field_expiry = field("subexpiry").or_else(|| field("keys_with_volatile_items")).unwrap_or(0);
-        let index = index.parse().ok()?;
-        Some(Database { index, target: index, keys: field("keys")?, with_field_expiry })
+        Some(Database { index: index.parse().ok()?, keys: field("keys")?, with_field_expiry })
     };
     Ok(String::from_utf8_lossy(&info).lines().filter_map(database).collect())
 }

@@ -93,10 +93,10 @@ impl RoleChoice {
 
     fn primary(&self) -> Option<Primary> {
         let named = self.reports().chain([&self.own]).find(|report| Some(report.node) == self.own.primary);
-        let Some(RoleReport { node, address: Some(address), term, .. }) = named.cloned() else {
+        let Some(RoleReport { address: Some(address), term, .. }) = named.cloned() else {
             return self.directory.primary.clone().map(|last| Primary { is_down: true, ..last });
         };
-        Some(Primary { node: NodeId(node), address, term, is_down: false })
+        Some(Primary { address, term, is_down: false })
     }
 
     /// Returns the serving peer that answers fastest. An earlier choice stays while that peer serves.
@@ -118,7 +118,7 @@ impl RoleChoice {
     }
 }
 
-fn claims(report: &RoleReport) -> bool {
+pub(super) fn claims(report: &RoleReport) -> bool {
     report.primary == Some(report.node)
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use self::choice::RoleChoice;
+use self::choice::{RoleChoice, claims};
 use super::{NodeHandle, ServiceState, lock};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
@@ -43,7 +43,6 @@ impl Directory {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Primary {
-    pub node: NodeId,
     pub address: ClientAddress,
     pub term: u64,
     /// Whether it has lost the role, and no other node has taken it yet.
@@ -89,7 +88,7 @@ impl NodeHandle {
     }
 
     pub fn is_primary(&self) -> bool {
-        self.role_report().primary == Some(self.members().own.0)
+        claims(&self.role_report())
     }
 
     /// Applies the rule after `change`, publishes the directory, and returns this node's report.
