@@ -4,6 +4,7 @@
 //! all of them continue, and bytes that were sent before the cut arrive, too.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -23,6 +24,8 @@ struct State {
     target: u16,
     /// The number of breaks. Connections from before the last break never carry anything again.
     breaks: u64,
+    /// How long each byte takes.
+    byte_time: Duration,
 }
 
 impl Link {
@@ -30,7 +33,7 @@ impl Link {
     pub(crate) async fn to(target: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (state, gate) = watch::channel(State { open: true, target, breaks: 0 });
+        let (state, gate) = watch::channel(State { open: true, target, breaks: 0, byte_time: Duration::ZERO });
         tokio::spawn(accept(listener, gate));
         Self { port, state }
     }
@@ -41,6 +44,11 @@ impl Link {
 
     pub(crate) fn heal(&self) {
         self.state.send_modify(|state| state.open = true);
+    }
+
+    /// Lets each connection carry at most 10 MB/s.
+    pub(crate) fn slow_down(&self) {
+        self.state.send_modify(|state| state.byte_time = Duration::from_nanos(100));
     }
 
     /// Changes the target of new connections. An old connection closes as soon as something is sent on it.
@@ -81,6 +89,10 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate) 
     let State { breaks, target, .. } = *gate.borrow();
     loop {
         let read = from.read(&mut buffer).await;
+        let delay = gate.borrow().byte_time * read.as_ref().map_or(0, |bytes| *bytes as u32);
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         if opened(&mut gate).await.is_none() {
             return;
         }

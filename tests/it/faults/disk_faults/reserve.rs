@@ -13,6 +13,7 @@ use crate::redis::client::{Client, is_error};
 use crate::redis::{SHORT_LOG_BYTES, cluster_with};
 use crate::support::api::send;
 use crate::support::cluster::Cluster;
+use crate::support::link::Link;
 use crate::support::namespace::{SmallDisk, enter_mounts};
 use crate::support::process::Launch;
 use crate::support::{until, until_within};
@@ -265,6 +266,8 @@ async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
         return;
     }
     let mut small = SmallCluster::start([8, 200, 200], 48, |_, launch| launch).await;
+    // The node then asks its disk several times during a state transfer, and must remember what is still in memory.
+    small.cluster.links.values().for_each(Link::slow_down);
     let mut peer = small.client(1);
     while small.batches * BATCH * VALUE_BYTES < 30 * MIB {
         assert!(small.write(&mut peer, ""));
