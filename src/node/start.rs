@@ -91,8 +91,7 @@ pub fn start(
     let transfers = Arc::new(Transfers::new(orders.len()));
     let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
     let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
-    let disk_reserve =
-        disk_reserve(min_free_bytes, storage.clone(), [writes.clone(), pushes.clone()], transfers.clone());
+    let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
     let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: events.clone() };
     let owner = Owner {
         own: members.own,
@@ -143,9 +142,10 @@ pub fn start(
 fn disk_reserve(
     min_free_bytes: u64,
     storage: Arc<dyn Storage>,
-    waiting: [Arc<Admission>; 2],
+    waiting: [&Arc<Admission>; 2],
     transfers: Arc<Transfers>,
 ) -> Arc<DiskReserve> {
+    let waiting = waiting.map(Arc::clone);
     Arc::new(DiskReserve::new(min_free_bytes, move || {
         // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
         let free = storage.disk_space().map_or(u64::MAX, |space| space.free);
