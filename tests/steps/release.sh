@@ -37,11 +37,11 @@ step_package() {
     --package causeway-client --package causeway-protocol --package causeway
 }
 
-# The tests of processes, with more kills and disk faults than in CI. libfaketime can't change a static binary's clock, and the
-# step `conformance` has the scenarios.
+# The tests of processes, with more kills and disk faults than in CI. The step `conformance` has the scenarios.
 step_static() {
-  local others='test(/^cluster::(expiry|transfer::extended|scenarios)::/)'
+  local others='test(/^cluster::scenarios::/)'
   need_static_binary
+  need_haproxy
   need_nextest
   CAUSEWAY_BINARY=$binary CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 cargo nextest run --locked --run-ignored all \
     --filterset "(binary_id(causeway::it) | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
@@ -167,7 +167,6 @@ step_console() {
   need_package chromium chromium
   need_package chromedriver chromium-driver
   need_package faketime faketime
-  # One test sets a node's clock, so this step can't use the static binary.
   run_ignored "${tests_of[console]}" --test-threads 1
 }
 

@@ -65,6 +65,12 @@ impl Launch {
         self
     }
 
+    /// Loads a library into the node. A static binary would ignore it, so cargo's binary replaces `CAUSEWAY_TEST_BINARY`.
+    pub(crate) fn preloading(mut self, library: &Path) -> Self {
+        self.program.get_or_insert_with(|| env!("CARGO_BIN_EXE_causeway").into());
+        self.with("LD_PRELOAD", library.to_str().unwrap())
+    }
+
     /// Adds an environment variable.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));

@@ -31,7 +31,7 @@ impl Clocks {
 
     pub(crate) fn attach(&self, node: u32, launch: Launch) -> Launch {
         launch
-            .with("LD_PRELOAD", self.library.to_str().unwrap())
+            .preloading(&self.library)
             .with("FAKETIME_TIMESTAMP_FILE", self.file(node).to_str().unwrap())
             .with("FAKETIME_NO_CACHE", "1")
             .with("FAKETIME_DONT_FAKE_MONOTONIC", "1")
