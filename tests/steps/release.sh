@@ -37,9 +37,9 @@ step_package() {
     --package causeway-client --package causeway-protocol --package causeway
 }
 
-# The tests of processes, with more kills and disk faults than in CI. The step `conformance` has the scenarios.
+# The tests of processes, with more kills and disk faults than in CI. The steps `conformance` and `long` have the others.
 step_static() {
-  local others='test(/^cluster::scenarios::/)'
+  local others='test(/^cluster::scenarios::/) | test(/^faults::.*::long_/)'
   need_static_binary
   need_haproxy
   need_nextest
