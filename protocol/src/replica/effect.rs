@@ -489,4 +489,6 @@ pub struct LinkView {
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,
+    /// Whether the peer's newest statement asks for a state.
+    pub wants_state: bool,
 }

@@ -53,7 +53,7 @@ pub(super) struct Link {
     with_state: bool,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
-    refusals: u32,
+    pub(super) refusals: u32,
     retry_at: MonoMs,
     /// The earliest time to offer this node's state.
     pub(super) state_at: MonoMs,
@@ -118,6 +118,7 @@ impl Link {
             vector: progress.map(|progress| progress.statement.vector.clone()),
             implied: progress.map_or_else(Vec::new, |progress| progress.implied.clone()),
             protocol: progress.map(|progress| progress.statement.protocol),
+            wants_state: self.wants_state(),
         }
     }
 

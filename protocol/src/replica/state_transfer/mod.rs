@@ -38,10 +38,14 @@ impl Replica {
         accepted: bool,
         effects: &mut Vec<Effect>,
     ) {
-        self.answered(now, id, &[], answer, effects);
-        if let Some(link) = self.links.get_mut(id.0).filter(|_| !accepted) {
+        let Some(link) = self.links.get_mut(id.0) else { return };
+        if accepted {
+            // A full peer refuses ops and takes chunks. The pauses between pushes must not slow these down.
+            link.refusals = 0;
+        } else {
             link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
+        self.answered(now, id, &[], answer, effects);
     }
 
     /// Continues from the state into which the store merged a peer's.

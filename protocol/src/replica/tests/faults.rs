@@ -43,7 +43,7 @@ impl SingleReplica {
     }
 
     /// Writes on this node and makes the write durable.
-    fn write(&mut self) -> Dot {
+    pub(super) fn write(&mut self) -> Dot {
         let entries = vec![("k".into(), Some("v".into()).into())];
         let write = Write::new(entries);
         drop(self.feed(Input::Write { request: RequestId(0), write }));
