@@ -67,6 +67,8 @@ pub(super) struct DiskReserve {
     needed: AtomicU64,
     /// Whether a peer's write or state was refused, and none was taken since.
     refuses_peers: AtomicBool,
+    /// Whether the last shortage was [`DiskShortage::PeerOps`], and no state was installed since.
+    asks_for_state: AtomicBool,
 }
 
 impl DiskReserve {
@@ -80,6 +82,7 @@ impl DiskReserve {
             free: AtomicU64::new(0),
             needed: AtomicU64::new(0),
             refuses_peers: AtomicBool::new(false),
+            asks_for_state: AtomicBool::new(false),
         };
         if min_free > 0 {
             reserve.check(0);
@@ -115,13 +118,19 @@ impl DiskReserve {
 
     pub(super) fn note_installed_state(&self) {
         self.refuses_peers.store(false, Ordering::Relaxed);
+        self.asks_for_state.store(false, Ordering::Relaxed);
     }
 
     /// Returns what the disk has no room for. A little more than the reserve may be free, and still too little for the
     /// writes that come.
-    pub(super) fn shortage(&self) -> DiskShortage {
+    pub(super) fn shortage(&self, is_receiving_state: bool) -> DiskShortage {
         let has_room = self.take(0, Spender::ClientWrite).is_ok();
-        if self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed) && !has_room {
+        let refuses_peers = self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed);
+        // A few ops may fit while the state comes. If the node stopped asking for it then, the peer would give it up.
+        let awaits_state = is_receiving_state && self.asks_for_state.load(Ordering::Relaxed);
+        let asks_for_state = !has_room && (refuses_peers || awaits_state);
+        self.asks_for_state.store(asks_for_state, Ordering::Relaxed);
+        if asks_for_state {
             return DiskShortage::PeerOps;
         }
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
@@ -189,7 +198,7 @@ mod tests {
         let mut shortage_at = |bytes| {
             free.store(bytes, Ordering::Relaxed);
             reserve.check(checks.next().expect("the range has no end"));
-            reserve.shortage()
+            reserve.shortage(false)
         };
         assert_eq!(shortage_at(110), DiskShortage::Nothing);
         assert!(reserve.take_at(0, 20, ClientWrite).is_err());
@@ -205,6 +214,22 @@ mod tests {
         assert_eq!(shortage_at(99), DiskShortage::PeerOps);
         assert_eq!(shortage_at(100), DiskShortage::Nothing);
         assert_eq!(shortage_at(99), DiskShortage::ClientWrites);
+    }
+
+    #[test]
+    fn ops_that_fit_during_a_state_transfer_do_not_end_the_shortage() {
+        let (reserve, ..) = reserve(90);
+        let refuse_and_take = || {
+            assert!(reserve.take_at(0, 20, PeerWrite).is_err());
+            assert_eq!(reserve.shortage(false), DiskShortage::PeerOps);
+            assert!(reserve.take_at(0, 1, PeerWrite).is_ok());
+            assert_eq!(reserve.shortage(true), DiskShortage::PeerOps);
+        };
+        refuse_and_take();
+        assert_eq!(reserve.shortage(false), DiskShortage::ClientWrites, "the transfer was dropped");
+        refuse_and_take();
+        reserve.note_installed_state();
+        assert_eq!(reserve.shortage(true), DiskShortage::ClientWrites);
     }
 
     #[test]
@@ -225,6 +250,6 @@ mod tests {
     fn zero_reserve_never_checks_the_disk() {
         let reserve = DiskReserve::new(0, || panic!("it is never asked"));
         assert_eq!(reserve.take(usize::MAX, ClientWrite), Ok(()));
-        assert_eq!(reserve.shortage(), DiskShortage::Nothing);
+        assert_eq!(reserve.shortage(false), DiskShortage::Nothing);
     }
 }

@@ -241,7 +241,7 @@ impl Owner {
 
     /// Tells the parts that free space how urgent that is.
     fn note_shortage(&mut self) {
-        let shortage = self.disk_reserve.shortage();
+        let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
         let is_low = shortage != DiskShortage::Nothing;
         self.replica.set_disk_shortage(shortage);
         self.storage.set_low_on_space(is_low);

@@ -113,7 +113,9 @@ impl Sender {
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.view();
-        gets_ops || view.links.get(self.link.0).is_some_and(|link| view.has(link, transfer.vector()))
+        // A peer that asks for a state needs it, whichever ops it has or is offered.
+        let link = view.links.get(self.link.0).filter(|link| !link.wants_state);
+        link.is_some_and(|link| gets_ops || view.has(link, transfer.vector()))
     }
 
     /// Waits until the next chunk may be sent, but not for long. Returns `false` if it still may not.

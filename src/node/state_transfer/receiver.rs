@@ -83,6 +83,10 @@ impl TransferReceiver {
         Self { transfers, open, is_installing, unfit, used_reserve }
     }
 
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.transfers.is_receiving_state()
+    }
+
     /// Whether a chunk is not to be taken for lack of disk space. A transfer that does not fit is dropped.
     pub(crate) fn declines(
         &self,
@@ -230,7 +234,7 @@ impl TransferReceiver {
                 tracing::info!(peer = %sender, keys, "a state transfer begins, to replace damaged keys");
             }
             MergeBase::State => {
-                tracing::info!(peer = %sender, keys, "a state transfer begins: the peer's log no longer has the ops that this node lacks");
+                tracing::info!(peer = %sender, keys, "a state transfer begins: this node lacks ops that are not in the peer's log, or that don't fit on its own disk");
             }
         }
         let lacked = (basis == MergeBase::State).then(|| vector.clone());

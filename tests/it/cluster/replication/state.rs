@@ -4,6 +4,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use causeway::replication::SenderOptions;
 use causeway::storage::{DiskStorage, Storage};
 use reqwest::Method;
 use serde_json::Value;
@@ -20,6 +21,14 @@ const VALUE_BYTES: usize = 2 << 10;
 /// Prepares two nodes. The first has keys that its log no longer contains. A state transfer takes about two seconds, so
 /// that a test can look at it.
 pub(super) async fn plan() -> Plan {
+    let (plan, node) = plan_with_keys().await;
+    trim(&node.storage, node.storage.log_sections().last().unwrap().last).await;
+    node.stop().await;
+    plan
+}
+
+/// Prepares two nodes, starts the first and writes the keys there.
+async fn plan_with_keys() -> (Plan, Node) {
     let mut plan = Plan::of(2, true).await;
     for setup in &mut plan.setups {
         setup.disk.segment_bytes = 32 << 10;
@@ -29,9 +38,7 @@ pub(super) async fn plan() -> Plan {
     for key in 0..KEYS {
         node.api.set(&format!("key{key:03}"), &"v".repeat(VALUE_BYTES)).await;
     }
-    trim(&node.storage, node.storage.log_sections().last().unwrap().last).await;
-    node.stop().await;
-    plan
+    (plan, node)
 }
 
 /// Trims the log up to a position. The store must first flush its keys, which it does in the background.
@@ -126,6 +133,23 @@ async fn state_transfer_resumes_after_a_cut() {
     assert_eq!(nodes[1].handle.view().installations, 1);
 }
 
+/// The sender's log still has the ops, and it offers these again after the cut.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn state_transfer_to_a_full_node_resumes_after_a_cut() {
+    let (mut plan, giver) = plan_with_keys().await;
+    // Five eighths of this reserve are free: enough for a state, but not for a peer's ops.
+    plan.setups[1].min_free_bytes = giver.storage.disk_space().unwrap().free / 5 * 8;
+    let nodes = [giver, plan.start_one(1).await];
+    until_filling(&nodes[1], 100).await;
+    plan.cut_off(0);
+    nodes[0].until_away(0).await;
+    plan.heal();
+    until_same(&nodes, 0).await;
+    let moved = nodes[0].handle.inspector().status().moved;
+    assert!(moved.sent_keys < KEYS as u64 + 100, "it went on where it was: {moved:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn state_transfer_survives_restart_of_either_side() {
@@ -142,23 +166,50 @@ async fn state_transfer_survives_restart_of_either_side() {
 /// During a state transfer, the sender's log keeps all newer ops. That log must not grow for ever.
 #[tokio::test(flavor = "multi_thread")]
 async fn stuck_state_transfer_does_not_block_trimming() {
-    const MORE: u64 = 40;
     let mut plan = plan().await;
     plan.setups[0].senders.stuck_timeout = Duration::from_secs(2);
+    // At this rate, the transfer can't end before the cut.
+    plan.setups[0].senders.state_bytes_per_second = NonZeroU64::new(VALUE_BYTES as u64);
+    let nodes = plan.start().await;
+    until_filling(&nodes[1], 1).await;
+    plan.cut_off(0);
+    trim_new_ops_and_catch_up(plan, nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn declined_state_transfer_does_not_block_trimming() {
+    let collector = Collector::bind("127.0.0.1:0").await;
+    let mut plan = plan().await;
+    plan.setups[0].collector = Some(collector.endpoint());
     // No disk has this much room.
     plan.setups[1].min_free_bytes = 1 << 44;
-    let mut nodes = plan.start().await;
+    let nodes = plan.start().await;
+    // The status shows such a transfer only for a moment.
+    assert_eq!(until_transfer_ended(&collector).await.attributes["causeway.keys"], "0");
+    trim_new_ops_and_catch_up(plan, nodes).await;
+}
+
+/// Checks that the first node can trim new ops, and that the second gets them once nothing hinders a transfer.
+async fn trim_new_ops_and_catch_up(mut plan: Plan, nodes: Vec<Node>) {
+    const MORE: u64 = 40;
     let giver = &nodes[0];
-    let sends = async || giver.api.status().await["peers"][0]["state_transfer"].is_object().then_some(());
-    until(sends, async || giver.api.status().await.to_string()).await;
     for key in 0..MORE {
         giver.api.set(&format!("held{key}"), &"v".repeat(VALUE_BYTES)).await;
     }
     trim(&giver.storage, giver.storage.log_sections().last().unwrap().last).await;
-    nodes.remove(1).stop().await;
+    for node in nodes {
+        node.stop().await;
+    }
+    plan.setups[0].senders = SenderOptions::default();
     plan.setups[1].min_free_bytes = 0;
-    nodes.push(plan.start_one(1).await);
-    until_same(&nodes, MORE).await;
+    plan.heal();
+    until_same(&plan.start().await, MORE).await;
+}
+
+/// Waits for the span of a state transfer to the second node.
+async fn until_transfer_ended(collector: &Collector) -> Span {
+    let transfer = |spans: &[Span]| spans.iter().find(|span| span.name == "state-transfer node1").cloned();
+    collector.until(PATIENCE, transfer).await
 }
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -179,8 +230,7 @@ async fn write_trace_records_state_transfer() {
     let span = trace.iter().find(|span| span.name == "replicate node1").unwrap();
     let last = span.events.iter().max_by_key(|event| event.at).unwrap();
     assert_eq!((&*last.name, last.at), ("state-transfer", span.end), "{span:#?}");
-    let transfer = |spans: &[Span]| spans.iter().find(|span| span.name == "state-transfer node1").cloned();
-    let transfer = collector.until(PATIENCE, transfer).await;
+    let transfer = until_transfer_ended(&collector).await;
     assert_ne!(transfer.attributes["causeway.keys"], "0");
     assert!(!transfer.is_error, "{transfer:#?}");
 }

@@ -275,7 +275,7 @@ async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
     // The state does not fit either, though a write buffer could hold all of it.
     let full = &small.cluster.nodes[0];
     let has_dropped = async || full.log().contains("a state transfer was dropped").then_some(());
-    until(has_dropped, async || full.log()).await;
+    until_within(Duration::from_secs(120), has_dropped, async || full.log()).await;
     peer.call("FLUSHALL; SET stays v");
     small.until_recovered(1).await;
 }
