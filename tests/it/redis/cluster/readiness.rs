@@ -246,10 +246,12 @@ async fn draining_or_full_node_is_no_master_and_answers_reads() {
     cluster.nodes[1].crash();
     cluster.nodes[1] = cluster.launches[1].start();
     until(async || TcpStream::connect(("127.0.0.1", ports[1])).ok(), async || cluster.nodes[1].log()).await;
-    for (node, state) in [(0, "draining"), (1, "read-only")] {
+    for (node, state, problem) in [(0, "draining", "draining"), (1, "read-only", "insufficient-storage")] {
         expect_role(Client::connect(ports[node]), state, Some("none"));
         assert_eq!(Client::connect(ports[node]).call("GET session"), "ann");
         assert_eq!(cluster.api(node).status().await["state"], state);
-        assert_eq!(cluster.api(node).get("/readyz/strict").await.body, cluster.api(node).get("/readyz").await.body);
+        for path in ["/readyz", "/readyz/strict"] {
+            assert_eq!(cluster.api(node).get(path).await.json()["type"], format!("/problems/{problem}"), "{path}");
+        }
     }
 }
