@@ -166,7 +166,8 @@ step_benches() {
 step_console() {
   need_package chromium chromium
   need_package chromedriver chromium-driver
-  need_package faketime faketime
+  need_packages libfaketime
+  need_static_binary
   run_ignored "${tests_of[console]}" --test-threads 1
 }
 

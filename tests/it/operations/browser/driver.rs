@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::support::api::client;
 use crate::support::process::Process;
@@ -251,6 +252,8 @@ impl Drop for Browser {
 struct Driver {
     child: Child,
     port: u16,
+    /// Takes the temporary files that Chromium leaves behind.
+    _scratch: TempDir,
 }
 
 impl Driver {
@@ -260,8 +263,10 @@ impl Driver {
             fs::File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("chromedriver-{port}.log"))).unwrap();
         let mut command = Command::new("chromedriver");
         command.arg(format!("--port={port}")).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        let scratch = TempDir::new().unwrap();
+        command.env("TMPDIR", scratch.path());
         let child = command.spawn().expect("chromedriver can be started: Debian's package chromium-driver has it");
-        let driver = Self { child, port };
+        let driver = Self { child, port, _scratch: scratch };
         let began = Instant::now();
         let ready = async || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(drop);
         until(ready, async || format!("no chromedriver after {:?}", began.elapsed())).await;

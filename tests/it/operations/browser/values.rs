@@ -4,6 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::driver::Browser;
+use crate::cluster::expiry::clocks::Clocks;
 use crate::redis::client::Client;
 use crate::support::api::send;
 use crate::support::cluster::Cluster;
@@ -119,14 +120,9 @@ async fn sorted_sets_and_lists_are_shown_in_order() {
 #[ignore = "needs Chromium"]
 async fn wrong_clock_is_reported_and_remaining_ttl_stays_right() {
     let browser = Browser::start().await;
-    let cluster = Cluster::mesh_with(|id, launch| match id {
-        0 => launch
-            .with("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1")
-            .with("FAKETIME", "+150m")
-            .with("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-        _ => launch,
-    })
-    .await;
+    let clocks = Clocks::new();
+    clocks.set(0, 150 * 60);
+    let cluster = Cluster::mesh_with(|id, launch| clocks.attach(id, launch)).await;
     cluster.until_acknowledged().await;
     write(&cluster, 1, json!({ "values": { "login": "ada" }, "ttl": TTL })).await;
     browser.run_in_every_page("{ const now = Date.now; Date.now = () => now() - 86_400_000 }").await;
