@@ -11,6 +11,8 @@ const NO_SUCH_NAME: CommandError = error("No such master with that name: a node 
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 /// Libraries ask their next Sentinel after this code.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
+/// A serving node soon knows a primary. It must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
+const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
 
 pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
@@ -45,10 +47,9 @@ fn look_up(call: &Call, name: MasterName) -> Result<(Master, Directory)> {
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });
     }
-    // A primary that is down soon has a successor. Meanwhile the answer is that of Redis Sentinel, the old address:
-    // Predis forgets each Sentinel that does not know, and would have none left.
+    // A primary that is down soon has a successor. Meanwhile the answer is that of Redis Sentinel, the old address.
     let master = name.master(&directory).filter(|master| !master.is_down || name == MasterName::Primary);
-    Ok((master.ok_or(UNKNOWN)?, directory))
+    Ok((master.ok_or(if directory.is_serving { NO_PRIMARY_YET } else { UNKNOWN })?, directory))
 }
 
 fn describe(call: &Call, name: MasterName) -> Result<Reply> {

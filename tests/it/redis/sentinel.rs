@@ -97,6 +97,18 @@ async fn without_an_address_there_is_only_nearest() {
     assert_eq!(node.client().call("SENTINEL masters"), json!([]));
 }
 
+/// After `IDONTKNOW` from each node, Predis would never ask again.
+#[tokio::test]
+async fn ready_node_without_a_primary_yet_keeps_its_clients() {
+    let node = RedisNode::start(&[("CAUSEWAY_REDIS_ADVERTISE", "localhost:1")]).await;
+    let mut client = node.client();
+    let named = async || {
+        let reply = client.pipeline("SENTINEL get-master-addr-by-name primary").pop().unwrap();
+        (!reply.to_string().contains("-ERR there is no primary yet")).then_some(reply)
+    };
+    assert_eq!(until(named, async || "there is no primary".into()).await, json!(["localhost", "1"]));
+}
+
 #[tokio::test]
 async fn any_token_hears_sentinel_events_and_none_can_forge_them() {
     let narrow = issue(&["narrow", "--scope", "read,write", "--prefix", "shop/"]);
