@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causeway::http::{HttpLimits, bodies};
-use causeway::types::{Add, Change, Life, MAX_TTL_MS, Ttl};
+use causeway::types::{Add, Change, ExpiryChange, MAX_TTL_MS, Ttl};
 
 /// Parses bodies of the client API. The first byte selects the kind of request and the limits. A body is refused, or
 /// all its entries are within the limits.
@@ -18,7 +18,7 @@ pub fn body(input: &[u8]) {
         for (key, change) in &entries {
             assert!((1..=limits.key_bytes).contains(&key.len()), "a key of {} bytes", key.len());
             assert!(change.value().is_none_or(|value| value.size() <= limits.value_bytes), "a value is too long");
-            if let Change::Set(_, Life::For(Ttl::Millis(ms)))
+            if let Change::Set(_, ExpiryChange::Set(Ttl::Millis(ms)))
             | Change::Touch(Ttl::Millis(ms))
             | Change::Add(Add { ttl: Some(Ttl::Millis(ms)), .. }) = change
             {

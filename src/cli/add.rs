@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::client::NodeClient;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::NodeLookup;
 use super::write::{WriteArgs, check_keys, set_request, ttl};
 
@@ -24,7 +24,7 @@ pub struct AddArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(add: &AddArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(add: &AddArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&add.write.nodes, own)?;
     check_keys(&[&add.key])?;
     let request = set_request(json!({ "add": { &add.key: add.amount } }), add.ttl.as_ref());

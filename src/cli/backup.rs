@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{NodeClient, check_status, of_type};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table, counted};
 use crate::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
@@ -61,7 +61,7 @@ pub struct RestoreArgs {
     json: bool,
 }
 
-pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let BackupArgs { file, check, from, list, force, allow_behind, json, nodes } = backup;
     if *check {
         let summary = backup::check(file)?;
@@ -81,13 +81,13 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
         return Ok(());
     }
     // Handle signals before the file is created: a stop must remove the unfinished file.
-    let stop = |kind| signal(kind).map_err(|error| CommandError::Failed(format!("can't wait for signals: {error}")));
+    let stop = |kind| signal(kind).map_err(|error| CliError::Failed(format!("can't wait for signals: {error}")));
     let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
     let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
-            CommandError::Usage(format!("{} is there already; --force replaces it", path.display()))
+            CliError::Usage(format!("{} is there already; --force replaces it", path.display()))
         }
-        BackupError::Exists { path } => CommandError::Usage(format!(
+        BackupError::Exists { path } => CliError::Usage(format!(
             "{} is there: another backup is being written, or one was interrupted; --force replaces it",
             path.display()
         )),
@@ -96,7 +96,7 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
     tokio::select! {
         received = source.read(|chunk| written.write(chunk)) => received?,
         _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
-            return Err(CommandError::Failed("stopped before the backup was whole".to_owned()));
+            return Err(CliError::Failed("stopped before the backup was whole".to_owned()));
         }
     }
     print(file, &written.finish()?, *json, "")
@@ -110,7 +110,7 @@ enum BackupSource<'a> {
 
 impl BackupSource<'_> {
     /// Passes the bytes to `take` as they arrive.
-    async fn read(&self, take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CommandError> {
+    async fn read(&self, take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
         match self {
             Self::Node { client, allow_behind } => receive(client, *allow_behind, take).await,
             Self::File(path) => copy(path, take).await,
@@ -119,7 +119,7 @@ impl BackupSource<'_> {
 }
 
 /// Passes the bytes of a file to `take`. Another thread reads them, so that a signal can end the wait for a pipe.
-async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CommandError> {
+async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
     let (sender, mut blocks) = tokio::sync::mpsc::channel(1);
     let path = if path == Path::new("-") { PathBuf::from("/dev/stdin") } else { path.to_owned() };
     // A send fails only when the command has ended.
@@ -138,14 +138,14 @@ async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError
     Ok(())
 }
 
-fn list_files(directory: &Path) -> Result<(), CommandError> {
+fn list_files(directory: &Path) -> Result<(), CliError> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(directory).map_err(CommandError::file(directory))? {
-        let entry = entry.map_err(CommandError::file(directory))?;
+    for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
+        let entry = entry.map_err(CliError::file(directory))?;
         let path = entry.path();
-        let metadata = entry.metadata().map_err(CommandError::file(&path))?;
+        let metadata = entry.metadata().map_err(CliError::file(&path))?;
         if metadata.is_file() {
-            files.push((metadata.modified().map_err(CommandError::file(&path))?, entry.file_name(), metadata.len()));
+            files.push((metadata.modified().map_err(CliError::file(&path))?, entry.file_name(), metadata.len()));
         }
     }
     files.sort();
@@ -162,10 +162,10 @@ async fn receive(
     client: &NodeClient,
     allow_behind: bool,
     mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
-) -> Result<(), CommandError> {
+) -> Result<(), CliError> {
     let mut answer = request(client, allow_behind).await?;
     let node = answer.node.clone();
-    let interrupted = |why| CommandError::Failed(format!("{node}: the download was interrupted: {why}"));
+    let interrupted = |why| CliError::Failed(format!("{node}: the download was interrupted: {why}"));
     while let Some(chunk) = answer.chunk().await.map_err(interrupted)? {
         take(&chunk)?;
     }
@@ -173,7 +173,7 @@ async fn receive(
 }
 
 /// Opens the stream of a backup. Only a node that refuses gets the parameter `allow_behind`, which older ones don't know.
-async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CommandError> {
+async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CliError> {
     let request = RawRequest::get("/backup").stream();
     let answer = client.send(&request).await?;
     match answer.problem().filter(|problem| problem.problem_type == "/problems/catching-up") {
@@ -186,7 +186,7 @@ async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse,
     of_type(answer, CONTENT_TYPE)
 }
 
-pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CommandError> {
+pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CliError> {
     let RestoreArgs { file, data_dir, node_id, cluster, json } = restore;
     let summary = backup::restore(file, data_dir, *node_id, cluster.as_deref())?;
     let cluster = cluster.as_ref().unwrap_or(&summary.cluster);
@@ -194,7 +194,7 @@ pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CommandError> {
     print(file, &summary, *json, &made)
 }
 
-fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Result<(), CommandError> {
+fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Result<(), CliError> {
     if json {
         let BackupSummary { cluster, node, taken, vector, keys, bytes } = summary;
         let (file, taken) = (file.display(), humantime::format_rfc3339_millis(*taken));
@@ -214,7 +214,7 @@ fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
     format!("{before}{file}: {keys}, {bytes}, node {node} of cluster '{cluster}' as of {taken}")
 }
 
-impl From<BackupError> for CommandError {
+impl From<BackupError> for CliError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Damaged { .. } | BackupError::Compressed { .. } => Self::Negative(error.to_string()),

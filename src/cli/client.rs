@@ -10,7 +10,7 @@ use std::{env, fs};
 use causeway_client::{Client, RawRequest, RawResponse};
 use serde::de::DeserializeOwned;
 
-use super::failure::{CommandError, NoAnswer};
+use super::failure::{CliError, NoAnswer};
 use super::nodes::{NodeAddresses, NodeLookup};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ pub(super) struct NodeClient {
 }
 
 impl NodeClient {
-    pub(super) fn new(nodes: &NodeAddresses, own: NodeLookup) -> Result<Self, CommandError> {
+    pub(super) fn new(nodes: &NodeAddresses, own: NodeLookup) -> Result<Self, CliError> {
         let (nodes, tls) = nodes.resolve(own)?;
         let mut builder = Client::builder(&nodes)
             .timeout(TIMEOUT)
@@ -43,7 +43,7 @@ impl NodeClient {
             builder = builder.token(token.trim());
         }
         // `resolve` has checked all other settings.
-        let bad_token = |error| CommandError::Usage(format!("{error}; check CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE"));
+        let bad_token = |error| CliError::Usage(format!("{error}; check CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE"));
         Ok(Self { client: builder.build().map_err(bad_token)?, nodes })
     }
 
@@ -81,28 +81,28 @@ impl NodeClient {
     }
 
     /// Like [`send`](Self::send), but a refusal is an error.
-    pub(super) async fn ask(&self, request: &RawRequest) -> Result<RawResponse, CommandError> {
+    pub(super) async fn ask(&self, request: &RawRequest) -> Result<RawResponse, CliError> {
         let answer = self.send(request).await?;
         check_status(&answer, None)?;
         Ok(answer)
     }
 
     /// Like [`ask`](Self::ask), and parses the answer.
-    pub(super) async fn fetch<T: DeserializeOwned>(&self, request: &RawRequest) -> Result<T, CommandError> {
+    pub(super) async fn fetch<T: DeserializeOwned>(&self, request: &RawRequest) -> Result<T, CliError> {
         parse(&self.ask(request).await?)
     }
 
     /// Opens a stream of this media type.
-    pub(super) async fn stream(&self, request: &RawRequest, media_type: &str) -> Result<RawResponse, CommandError> {
+    pub(super) async fn stream(&self, request: &RawRequest, media_type: &str) -> Result<RawResponse, CliError> {
         of_type(self.ask(&request.clone().stream()).await?, media_type)
     }
 
     /// Opens a stream of events again. Retries until it succeeds or the error is permanent.
-    pub(super) async fn reconnect(&self, request: &RawRequest) -> Result<RawResponse, CommandError> {
+    pub(super) async fn reconnect(&self, request: &RawRequest) -> Result<RawResponse, CliError> {
         loop {
             tokio::time::sleep(RECONNECT_PAUSE).await;
             match self.stream(request, EVENTS).await {
-                Err(CommandError::NoAnswer(_) | CommandError::Refused { status: 500..600, .. }) => {}
+                Err(CliError::NoAnswer(_) | CliError::Refused { status: 500..600, .. }) => {}
                 outcome => return outcome,
             }
         }
@@ -110,35 +110,35 @@ impl NodeClient {
 }
 
 /// Returns the token that the environment sets, if there is one.
-fn token() -> Result<Option<String>, CommandError> {
+fn token() -> Result<Option<String>, CliError> {
     let variable = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
     match (variable("CAUSEWAY_TOKEN"), variable("CAUSEWAY_TOKEN_FILE")) {
         (Some(token), _) => Ok(Some(token.into_string().unwrap_or_default())),
-        (None, Some(path)) => fs::read_to_string(&path).map(Some).map_err(CommandError::file(Path::new(&path))),
+        (None, Some(path)) => fs::read_to_string(&path).map(Some).map_err(CliError::file(Path::new(&path))),
         (None, None) => Ok(None),
     }
 }
 
 /// Checks the media type of an answer.
-pub(super) fn of_type(answer: RawResponse, media_type: &str) -> Result<RawResponse, CommandError> {
+pub(super) fn of_type(answer: RawResponse, media_type: &str) -> Result<RawResponse, CliError> {
     match answer.header("content-type") {
         Some(actual) if actual.starts_with(media_type) => Ok(answer),
-        _ => Err(CommandError::bad_answer(&answer, format_args!("its type is not {media_type}"))),
+        _ => Err(CliError::bad_answer(&answer, format_args!("its type is not {media_type}"))),
     }
 }
 
 /// Parses the JSON body of an answer.
-pub(super) fn parse<T: DeserializeOwned>(answer: &RawResponse) -> Result<T, CommandError> {
-    serde_json::from_slice(answer.body()).map_err(|error| CommandError::bad_answer(answer, error))
+pub(super) fn parse<T: DeserializeOwned>(answer: &RawResponse) -> Result<T, CliError> {
+    serde_json::from_slice(answer.body()).map_err(|error| CliError::bad_answer(answer, error))
 }
 
 /// Turns a refusal into an error with the node's reason, followed by `hint`.
-pub(super) fn check_status(answer: &RawResponse, hint: Option<String>) -> Result<(), CommandError> {
+pub(super) fn check_status(answer: &RawResponse, hint: Option<String>) -> Result<(), CliError> {
     let Some(problem) = answer.problem() else { return Ok(()) };
     let mut why = match problem.detail.is_empty() {
         true => String::from_utf8_lossy(answer.body()).chars().take(200).collect::<String>().trim().to_owned(),
         false => format!("{}: {}", problem.title, problem.detail),
     };
     why.extend(hint.map(|hint| format!("; {hint}")));
-    Err(CommandError::Refused { url: answer.url.clone(), status: problem.status, why })
+    Err(CliError::Refused { url: answer.url.clone(), status: problem.status, why })
 }

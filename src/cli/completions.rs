@@ -5,7 +5,7 @@ use clap::CommandFactory;
 use clap_complete::{Shell, generate};
 
 use super::CommandLine;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::output;
 
 /// The arguments of `causeway completions`.
@@ -15,7 +15,7 @@ pub struct CompletionsArgs {
     shell: Shell,
 }
 
-pub(super) fn run(completions: &CompletionsArgs) -> Result<(), CommandError> {
+pub(super) fn run(completions: &CompletionsArgs) -> Result<(), CliError> {
     // Do not write the script directly to the output: if that is closed, the generator panics.
     let mut script = Vec::new();
     generate(completions.shell, &mut CommandLine::command(), env!("CARGO_PKG_NAME"), &mut script);

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::{NodeClient, parse};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::NodeLookup;
 use super::output::{self, counted};
 use super::write::{ReplacesArg, WriteArgs, check_acks, check_keys, set_request};
@@ -32,11 +32,11 @@ struct DeleteBatchAnswer {
     more: bool,
 }
 
-pub(super) async fn run(delete: &DeleteArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(delete: &DeleteArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let DeleteArgs { keys, prefix, replaces, write } = delete;
     let client = NodeClient::new(&write.nodes, own)?;
     match prefix.as_deref() {
-        Some("") => Err(CommandError::Usage("an empty prefix would delete every key; name a longer one".to_owned())),
+        Some("") => Err(CliError::Usage("an empty prefix would delete every key; name a longer one".to_owned())),
         Some(prefix) => {
             let request = RawRequest::delete("/keys").query("prefix", prefix);
             delete_batches(write, &client, &replaces.apply(request, &write.session)?).await
@@ -51,7 +51,7 @@ pub(super) async fn run(delete: &DeleteArgs, own: NodeLookup<'_>) -> Result<(), 
 }
 
 /// Repeats the request until the node has no more keys to delete.
-async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawRequest) -> Result<(), CommandError> {
+async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawRequest) -> Result<(), CliError> {
     let (mut total, mut acknowledged, mut answers) = (0, Ok(()), Vec::new());
     loop {
         let answer = write.send(client, request.clone(), "run the command again to delete the rest").await;

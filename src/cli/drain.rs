@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::client::{NodeClient, parse};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted, shown};
 use super::session::seconds;
@@ -55,12 +55,10 @@ struct LaggingPeer {
     why: Option<String>,
 }
 
-pub(super) async fn run(drain: &DrainArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(drain: &DrainArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&drain.nodes, own)?;
     if client.nodes.len() != 1 {
-        return Err(CommandError::Usage(
-            "drain needs exactly one node: name one, with --node or in CAUSEWAY_NODE".into(),
-        ));
+        return Err(CliError::Usage("drain needs exactly one node: name one, with --node or in CAUSEWAY_NODE".into()));
     }
     let answer = client.ask(&RawRequest::json("PUT", "/draining", &json!({"draining": !drain.undo}))).await?;
     if drain.undo {
@@ -79,7 +77,7 @@ pub(super) async fn run(drain: &DrainArgs, own: NodeLookup<'_>) -> Result<(), Co
             if drain.json {
                 print(drain, &answer, "")?;
             }
-            Err(CommandError::Negative(format!(
+            Err(CliError::Negative(format!(
                 "node {id} is not drained: {why}. It still takes no writes; drain again to wait longer, or use --undo"
             )))
         }
@@ -91,7 +89,7 @@ async fn wait(
     client: &NodeClient,
     mut answer: RawResponse,
     deadline: Instant,
-) -> Result<(RawResponse, DrainState), CommandError> {
+) -> Result<(RawResponse, DrainState), CliError> {
     let mut last_reason = String::new();
     loop {
         let state: DrainState = parse(&answer)?;
@@ -140,7 +138,7 @@ fn lacks(behind: &LaggingPeer) -> String {
     }
 }
 
-fn print(drain: &DrainArgs, answer: &RawResponse, text: impl std::fmt::Display) -> Result<(), CommandError> {
+fn print(drain: &DrainArgs, answer: &RawResponse, text: impl std::fmt::Display) -> Result<(), CliError> {
     match drain.json {
         true => output::raw_line(answer.body()),
         false => output::line(text),

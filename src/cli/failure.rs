@@ -9,7 +9,7 @@ pub(super) const EMPTY_KEY: &str = "a key is empty; keys need at least one chara
 
 /// Why a command failed, or that its result is negative.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CommandError {
+pub(super) enum CliError {
     /// The command was executed, and the result is negative: there is no such key, or nodes differ.
     #[error("{0}")]
     Negative(String),
@@ -45,7 +45,7 @@ pub(super) struct NoAnswer {
     pub(super) sent: bool,
 }
 
-impl CommandError {
+impl CliError {
     /// Returns the error for an answer that no node would send.
     pub(super) fn bad_answer(answer: &RawResponse, why: impl fmt::Display) -> Self {
         Self::Failed(format!("{}: not the answer of a node: {why}", answer.url))
@@ -72,7 +72,7 @@ impl CommandError {
     }
 }
 
-impl From<io::Error> for CommandError {
+impl From<io::Error> for CliError {
     /// Converts an error from a write to the output.
     fn from(error: io::Error) -> Self {
         match error.kind() {

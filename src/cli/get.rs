@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
-use super::failure::{CommandError, EMPTY_KEY};
+use super::failure::{CliError, EMPTY_KEY};
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
 use super::session::SavedSession;
@@ -48,7 +48,7 @@ struct ElementsAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&get.nodes, own)?;
     let resolve = match (get.all || get.json, get.newest) {
         (true, _) => "all",
@@ -56,14 +56,14 @@ pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), Comman
         _ => "arrival",
     };
     if get.key.is_empty() {
-        return Err(CommandError::Usage(EMPTY_KEY.to_owned()));
+        return Err(CliError::Usage(EMPTY_KEY.to_owned()));
     }
     let request = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
     let request = request.query("values", get.base64.then_some("base64"));
     let answer = client.read(&get.session.apply(request)?, get.all).await?;
     if answer.status() == 404 && answer.header("causeway-siblings") == Some("0") {
         get.session.save(&answer)?;
-        return Err(CommandError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
+        return Err(CliError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
     }
     let wants_lines = get.elements || output::is_terminal();
     let is_listed = wants_lines && is_collection(&answer) && elements(get, &client.only(&answer.node)).await?;
@@ -95,7 +95,7 @@ fn is_collection(answer: &RawResponse) -> bool {
 }
 
 /// Prints one line for each element, page by page. Returns `false` if the node is too old to list elements.
-async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CommandError> {
+async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CliError> {
     let request = get.session.apply(RawRequest::get("/elements").query("key", &*get.key).query("limit", PAGE))?;
     let mut after: Option<String> = None;
     loop {
@@ -121,7 +121,7 @@ fn line_of(element: &Element, has_name: bool) -> String {
     columns.into_iter().flatten().collect::<Vec<_>>().join("\t") + "\n"
 }
 
-fn table(answer: BinarySiblings) -> Result<(), CommandError> {
+fn table(answer: BinarySiblings) -> Result<(), CliError> {
     let mut table = Table::new(&["WRITTEN AT", "DOT", "ARRIVAL", "EXPIRES AT", "KIND", "VALUE"]);
     for sibling in &answer.siblings {
         let write = [output::time(sibling.written_at), sibling.dot.clone(), sibling.arrival.to_string()];

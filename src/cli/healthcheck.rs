@@ -11,7 +11,7 @@ use causeway_client::{Client, RawRequest};
 use clap::Args;
 use reqwest::StatusCode;
 
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::EnvironmentNode;
 use crate::security::tls::{self, ServerTrust};
 
@@ -27,14 +27,14 @@ pub struct HealthcheckArgs {
 }
 
 /// Asks a node whether it is ready.
-pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode) -> Result<(), CommandError> {
+pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode) -> Result<(), CliError> {
     let (node, path) = (node.origin(), if check.strict { "/readyz/strict" } else { "/readyz" });
     let why = match ask(&node, path).await {
         Ok((StatusCode::OK, _)) => return Ok(()),
         Ok((status, body)) => format!("{node}{path} answered {status}: {}", body.trim()),
         Err(error) => format!("{node}{path}: {error}"),
     };
-    Err(CommandError::Negative(format!("not ready: {why}")))
+    Err(CliError::Negative(format!("not ready: {why}")))
 }
 
 async fn ask(node: &str, path: &str) -> Result<(StatusCode, String), Box<dyn Error>> {
@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    async fn check(listen: SocketAddr) -> Result<(), CommandError> {
+    async fn check(listen: SocketAddr) -> Result<(), CliError> {
         healthcheck(&HealthcheckArgs { strict: false }, &EnvironmentNode { listen, certificate: None }).await
     }
 

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::client::{NodeClient, check_status, parse};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table};
 use super::value::PrintedValue;
@@ -52,34 +52,34 @@ struct KeysAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn list(list: &ListArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn list(list: &ListArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let request = RawRequest::get("/keys").query("values", list.values.then_some("true"));
     pages(&list.keys, request, false, own, if list.values { show_items } else { show_names }).await
 }
 
-pub(super) async fn conflicts(conflicts: &ConflictsArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn conflicts(conflicts: &ConflictsArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let request = RawRequest::get("/conflicts").query("values", conflicts.base64.then_some("base64"));
     pages(&conflicts.keys, request, !conflicts.keys.json, own, show_conflicts).await
 }
 
-fn show_names(page: &[Value]) -> Result<(), CommandError> {
+fn show_names(page: &[Value]) -> Result<(), CliError> {
     page.iter().filter_map(|key| key["key"].as_str()).map(output::escaped).try_for_each(output::line)
 }
 
-fn show_items(page: &[Value]) -> Result<(), CommandError> {
+fn show_items(page: &[Value]) -> Result<(), CliError> {
     let mut table = Table::new(&["KEY", "SIBLINGS", "EXPIRES AT", "KIND", "VALUE"]);
     for item in page {
-        let item = Item::deserialize(item).map_err(CommandError::bad_json)?;
+        let item = Item::deserialize(item).map_err(CliError::bad_json)?;
         let key = vec![output::shown(&item.key).into(), item.siblings.to_string().into()];
         table.row([key, PrintedValue::of_item(&item).cells()].concat());
     }
     output::line(table)
 }
 
-fn show_conflicts(page: &[Value]) -> Result<(), CommandError> {
+fn show_conflicts(page: &[Value]) -> Result<(), CliError> {
     let mut table = Table::new(&["KEY", "WRITTEN AT", "DOT", "EXPIRES AT", "KIND", "VALUE"]);
     for conflict in page {
-        let conflict = BinarySiblings::deserialize(conflict).map_err(CommandError::bad_json)?;
+        let conflict = BinarySiblings::deserialize(conflict).map_err(CliError::bad_json)?;
         let key = output::shown(&conflict.key);
         for sibling in &conflict.siblings {
             let write = vec![key.clone().into(), output::time(sibling.written_at).into(), sibling.dot.as_str().into()];
@@ -98,8 +98,8 @@ async fn pages(
     request: RawRequest,
     binary: bool,
     own: NodeLookup<'_>,
-    show: impl Fn(&[Value]) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
+    show: impl Fn(&[Value]) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let client = NodeClient::new(&keys.nodes, own)?;
     let mut after: Option<String> = None;
     loop {

@@ -38,7 +38,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 use tokio::runtime;
 
-use failure::CommandError;
+use failure::CliError;
 pub use nodes::{EnvironmentNode, NodeLookup};
 
 const AFTER_HELP: &str = "\
@@ -215,12 +215,12 @@ pub enum CliCommand {
 pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime
-        .map_err(|error| CommandError::Failed(format!("can't start the runtime: {error}")))
+        .map_err(|error| CliError::Failed(format!("can't start the runtime: {error}")))
         .and_then(|runtime| runtime.block_on(execute(command, own)));
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            if !matches!(failure, CommandError::Closed) {
+            if !matches!(failure, CliError::Closed) {
                 output::note(&failure);
             }
             ExitCode::from(failure.code())
@@ -228,7 +228,7 @@ pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
     }
 }
 
-async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CommandError> {
+async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CliError> {
     match command {
         CliCommand::Get(get) => get::run(get, own).await,
         CliCommand::Set(set) => set::run(set, own).await,
@@ -250,9 +250,7 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), Comman
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
         // The exit code must not be 2, which Docker reserves in health checks.
-        CliCommand::Healthcheck(check) => {
-            healthcheck::healthcheck(check, &own().map_err(CommandError::Negative)?).await
-        }
+        CliCommand::Healthcheck(check) => healthcheck::healthcheck(check, &own().map_err(CliError::Negative)?).await,
     }
 }
 

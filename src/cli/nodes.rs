@@ -8,7 +8,7 @@ use clap::Args;
 use reqwest::Url;
 use rustls::ClientConfig;
 
-use super::failure::CommandError;
+use super::failure::CliError;
 use crate::security::secrets::clean_pem;
 use crate::security::tls::{self, CertifiedIdentity, InvalidTlsFile, ServerTrust, TrustedAuthorities};
 
@@ -43,10 +43,10 @@ pub(super) struct NodeAddresses {
 
 impl NodeAddresses {
     /// Returns the addresses of the nodes, and the TLS configuration for connections to them.
-    pub(super) fn resolve(&self, own: NodeLookup) -> Result<(Vec<String>, ClientConfig), CommandError> {
+    pub(super) fn resolve(&self, own: NodeLookup) -> Result<(Vec<String>, ClientConfig), CliError> {
         let named: Vec<&str> = self.nodes.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
         if named.is_empty() {
-            let own = own().map_err(CommandError::Usage)?;
+            let own = own().map_err(CliError::Usage)?;
             return Ok((vec![url_of(&own.origin())?], own.tls_config()?));
         }
         let urls = named.into_iter().map(url_of).collect::<Result<Vec<_>, _>>()?;
@@ -55,7 +55,7 @@ impl NodeAddresses {
             Some(path) => Some(read_authorities(path)?),
             None if is_secure => {
                 let why = "https:// needs a certificate authority: set --ca-file or CAUSEWAY_TLS_CA_FILE";
-                return Err(CommandError::Usage(why.to_owned()));
+                return Err(CliError::Usage(why.to_owned()));
             }
             None => None,
         };
@@ -72,7 +72,7 @@ impl EnvironmentNode {
 
     /// Returns a TLS configuration that trusts only the node's configured certificate. This certificate need not be
     /// valid for the local address.
-    fn tls_config(&self) -> Result<ClientConfig, CommandError> {
+    fn tls_config(&self) -> Result<ClientConfig, CliError> {
         let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None), None) };
         let certificates = tls::certificates(&read_pem(path)?).map_err(|why| unusable(path, &why))?;
         let trust = certificates.into_iter().next().map_or(ServerTrust::Authorities(None), ServerTrust::Certificate);
@@ -80,30 +80,30 @@ impl EnvironmentNode {
     }
 }
 
-pub(super) fn read_pem(path: &Path) -> Result<Vec<u8>, CommandError> {
-    Ok(clean_pem(&fs::read(path).map_err(CommandError::file(path))?).into_bytes())
+pub(super) fn read_pem(path: &Path) -> Result<Vec<u8>, CliError> {
+    Ok(clean_pem(&fs::read(path).map_err(CliError::file(path))?).into_bytes())
 }
 
-pub(super) fn read_authorities(path: &Path) -> Result<TrustedAuthorities, CommandError> {
+pub(super) fn read_authorities(path: &Path) -> Result<TrustedAuthorities, CliError> {
     TrustedAuthorities::parse(&read_pem(path)?).map_err(|why| unusable(path, &why))
 }
 
-pub(super) fn unusable(path: &Path, why: &InvalidTlsFile) -> CommandError {
-    CommandError::Usage(format!("{} {why}", path.display()))
+pub(super) fn unusable(path: &Path, why: &InvalidTlsFile) -> CliError {
+    CliError::Usage(format!("{} {why}", path.display()))
 }
 
 /// Returns the TLS configuration for connections to servers that `trust` accepts.
 pub(super) fn tls_config(
     trust: ServerTrust<'_>,
     identity: Option<&CertifiedIdentity>,
-) -> Result<ClientConfig, CommandError> {
-    tls::calls(trust, identity).map_err(|error| CommandError::Failed(format!("can't set up TLS: {error}")))
+) -> Result<ClientConfig, CliError> {
+    tls::calls(trust, identity).map_err(|error| CliError::Failed(format!("can't set up TLS: {error}")))
 }
 
 /// Returns the URL of a node, without a slash at its end.
-fn url_of(text: &str) -> Result<String, CommandError> {
+fn url_of(text: &str) -> Result<String, CliError> {
     let wrong = |why: &str| {
-        CommandError::Usage(format!(
+        CliError::Usage(format!(
             "'{text}' is not a node: {why} (expected http://HOST:PORT, https://HOST:PORT, HOST:PORT or PORT)"
         ))
     };

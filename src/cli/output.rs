@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use anstyle::{AnsiColor, Style};
 
-use super::failure::CommandError;
+use super::failure::CliError;
 
 pub(super) const HEAD: Style = Style::new().bold();
 pub(super) const GOOD: Style = AnsiColor::Green.on_default();
@@ -20,19 +20,19 @@ pub(super) const BAD: Style = AnsiColor::Red.on_default();
 const MAX_SHOWN: usize = 120;
 
 /// Prints bytes unchanged.
-pub(super) fn bytes(bytes: &[u8]) -> Result<(), CommandError> {
+pub(super) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     out.write_all(bytes)?;
     Ok(out.flush()?)
 }
 
 /// Prints bytes unchanged, and ends the line.
-pub(super) fn raw_line(line: &[u8]) -> Result<(), CommandError> {
+pub(super) fn raw_line(line: &[u8]) -> Result<(), CliError> {
     bytes(&[line, b"\n"].concat())
 }
 
 /// Prints a line, with its styles if the output can show them.
-pub(super) fn line(text: impl fmt::Display) -> Result<(), CommandError> {
+pub(super) fn line(text: impl fmt::Display) -> Result<(), CliError> {
     let mut out = anstream::stdout().lock();
     writeln!(out, "{text}")?;
     Ok(out.flush()?)

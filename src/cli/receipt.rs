@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD, Cell, GOOD, Table};
 
@@ -40,7 +40,7 @@ struct BlockedReason {
     detail: String,
 }
 
-pub(super) async fn run(receipt: &ReceiptArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(receipt: &ReceiptArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&receipt.nodes, own)?;
     let answer = client.ask(&RawRequest::get("/writes").segment(&receipt.dot)).await?;
     if receipt.json {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::output;
 use crate::security::secrets::{self, SecretOrigin};
 
@@ -21,11 +21,10 @@ pub struct SecretArgs {
     group: bool,
 }
 
-pub(super) fn run(secret: &SecretArgs) -> Result<(), CommandError> {
+pub(super) fn run(secret: &SecretArgs) -> Result<(), CliError> {
     let SecretArgs { file, from, group } = secret;
     let mode = if *group { 0o640 } else { 0o600 };
-    let provided =
-        secrets::provide(file, from.as_deref(), mode).map_err(|bad| CommandError::Failed(bad.to_string()))?;
+    let provided = secrets::provide(file, from.as_deref(), mode).map_err(|bad| CliError::Failed(bad.to_string()))?;
     let what = match provided {
         SecretOrigin::Made => "a new secret".to_owned(),
         SecretOrigin::Copied(source) => format!("the secrets of {}", source.display()),

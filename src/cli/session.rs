@@ -9,7 +9,7 @@ use causeway_client::{Lack, Problem, RawRequest, RawResponse};
 use clap::Args;
 
 use super::client::{TIMEOUT, check_status};
-use super::failure::CommandError;
+use super::failure::CliError;
 
 /// How many origins an error names at most.
 const MAX_LACKING: usize = 4;
@@ -42,7 +42,7 @@ pub(super) fn seconds(text: &str) -> Result<f64, String> {
 
 impl SavedSession {
     /// Adds the context and the time limit for it to a request.
-    pub(super) fn apply(&self, mut request: RawRequest) -> Result<RawRequest, CommandError> {
+    pub(super) fn apply(&self, mut request: RawRequest) -> Result<RawRequest, CliError> {
         if let Some(context) = self.context()? {
             request = request.header("causal-context", context);
         }
@@ -53,7 +53,7 @@ impl SavedSession {
     }
 
     /// Returns the context to send, if there is one.
-    pub(super) fn context(&self) -> Result<Option<String>, CommandError> {
+    pub(super) fn context(&self) -> Result<Option<String>, CliError> {
         let (text, place) = match (&self.context, &self.context_file) {
             (Some(text), _) => (text.clone(), "--context".to_owned()),
             (None, Some(path)) => (read_or_empty(path)?, path.display().to_string()),
@@ -61,7 +61,7 @@ impl SavedSession {
         };
         let text = text.trim();
         if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(CommandError::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "{place}: not a context: a context has only visible ASCII characters"
             )));
         }
@@ -69,7 +69,7 @@ impl SavedSession {
     }
 
     /// Saves the context of a successful answer. Turns a refusal into an error, with a hint if it is about the context.
-    pub(super) fn accept(&self, answer: &RawResponse) -> Result<(), CommandError> {
+    pub(super) fn accept(&self, answer: &RawResponse) -> Result<(), CliError> {
         check_status(answer, answer.problem().and_then(|problem| self.hint(&problem)))?;
         self.save(answer)
     }
@@ -97,20 +97,20 @@ impl SavedSession {
 
     /// Writes the context of the answer to the context file, if there is one. An answer without a context is an error:
     /// it is not from a node.
-    pub(super) fn save(&self, answer: &RawResponse) -> Result<(), CommandError> {
+    pub(super) fn save(&self, answer: &RawResponse) -> Result<(), CliError> {
         let context = answer.header("causal-context");
-        let context = context.ok_or_else(|| CommandError::bad_answer(answer, "it has no Causal-Context"))?;
+        let context = context.ok_or_else(|| CliError::bad_answer(answer, "it has no Causal-Context"))?;
         match &self.context_file {
-            Some(path) => fs::write(path, format!("{context}\n")).map_err(CommandError::file(path)),
+            Some(path) => fs::write(path, format!("{context}\n")).map_err(CliError::file(path)),
             None => Ok(()),
         }
     }
 }
 
-fn read_or_empty(path: &Path) -> Result<String, CommandError> {
+fn read_or_empty(path: &Path) -> Result<String, CliError> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.map_err(CommandError::file(path)),
+        read => read.map_err(CliError::file(path)),
     }
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::client::NodeClient;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::NodeLookup;
 use super::output;
 use super::write::{ReplacesArg, WriteArgs, check_keys, set_request, ttl};
@@ -33,20 +33,20 @@ pub struct SetArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(set: &SetArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(set: &SetArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&set.write.nodes, own)?;
     let request = set_request(body(&set.entries, &set.delete, &mut io::stdin().lock())?, set.ttl.as_ref());
     set.write.set(&client, set.replaces.apply(request, &set.write.session)?).await.map(drop)
 }
 
 /// Returns the values to write, in the form that the node expects.
-fn body(entries: &[String], delete: &[String], stdin: &mut impl Read) -> Result<Value, CommandError> {
+fn body(entries: &[String], delete: &[String], stdin: &mut impl Read) -> Result<Value, CliError> {
     let pairs: Vec<(&str, &str)> = match entries {
         [key, value] if !(key.contains('=') && value.contains('=')) => vec![(key, value)],
         entries => entries.iter().map(|entry| pair(entry)).collect::<Result<_, _>>()?,
     };
     if pairs.iter().filter(|(_, value)| *value == "-").count() > 1 {
-        return Err(CommandError::Usage("standard input can be the value of one key only".to_owned()));
+        return Err(CliError::Usage("standard input can be the value of one key only".to_owned()));
     }
     check_keys(&pairs.iter().map(|(key, _)| *key).chain(delete.iter().map(String::as_str)).collect::<Vec<_>>())?;
     let mut body = json!({ "values": {} });
@@ -62,21 +62,21 @@ fn body(entries: &[String], delete: &[String], stdin: &mut impl Read) -> Result<
     Ok(body)
 }
 
-fn pair(entry: &str) -> Result<(&str, &str), CommandError> {
+fn pair(entry: &str) -> Result<(&str, &str), CliError> {
     entry.split_once('=').ok_or_else(|| {
-        CommandError::Usage(format!(
+        CliError::Usage(format!(
             "'{}' is not KEY=VALUE; one key alone can be written as KEY VALUE",
             output::shown(entry)
         ))
     })
 }
 
-fn read(stdin: &mut impl Read) -> Result<Vec<u8>, CommandError> {
+fn read(stdin: &mut impl Read) -> Result<Vec<u8>, CliError> {
     let mut bytes = Vec::new();
     let read = stdin.take(MAX_STDIN_BYTES as u64 + 1).read_to_end(&mut bytes);
-    read.map_err(|source| CommandError::File { path: "standard input".into(), source })?;
+    read.map_err(|source| CliError::File { path: "standard input".into(), source })?;
     if bytes.len() > MAX_STDIN_BYTES {
-        return Err(CommandError::Usage(format!("standard input has more than {MAX_STDIN_BYTES} bytes")));
+        return Err(CliError::Usage(format!("standard input has more than {MAX_STDIN_BYTES} bytes")));
     }
     Ok(bytes)
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::output;
 use crate::security::auth;
 
@@ -19,12 +19,12 @@ pub struct TokenArgs {
     prefixes: Vec<String>,
 }
 
-pub(super) fn run(token: &TokenArgs) -> Result<(), CommandError> {
-    token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CommandError::Usage)?;
+pub(super) fn run(token: &TokenArgs) -> Result<(), CliError> {
+    token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CliError::Usage)?;
     let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CommandError::Failed(format!("no random bits: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
     let issued = auth::issue(random, &token.name, &token.scopes, &token.prefixes);
-    let (secret, line) = issued.map_err(|wrong| CommandError::Usage(format!("that {wrong}")))?;
+    let (secret, line) = issued.map_err(|wrong| CliError::Usage(format!("that {wrong}")))?;
     output::note("the first line is the token, which can't be shown again; add the second to CAUSEWAY_TOKENS_FILE");
     output::line(secret)?;
     output::line(line)

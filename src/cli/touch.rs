@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::client::NodeClient;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::NodeLookup;
 use super::output;
 use super::write::{WriteArgs, check_keys, set_request, ttl};
@@ -22,13 +22,13 @@ pub struct TouchArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(touch: &TouchArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(touch: &TouchArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&touch.write.nodes, own)?;
     check_keys(&touch.keys)?;
     let request = set_request(json!({ "touch": touch.keys }), Some(&touch.ttl));
     let missing = touch.write.set(&client, request).await?.missing;
     match missing.is_empty() {
         true => Ok(()),
-        false => Err(CommandError::Negative(format!("key not found: '{}'", output::escaped(&missing.join("', '"))))),
+        false => Err(CliError::Negative(format!("key not found: '{}'", output::escaped(&missing.join("', '"))))),
     }
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::client::{EVENTS, NodeClient};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output;
 use super::value::PrintedValue;
@@ -29,7 +29,7 @@ pub struct WatchArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&watch.nodes, own)?;
     let mut cursor = watch.after.clone();
     let ended = tokio::select! {
@@ -37,14 +37,14 @@ pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), Co
         // Ctrl-C must not end the process before it has printed the cursor.
         _ = tokio::signal::ctrl_c() => Ok(()),
     };
-    if let (Some(cursor), Ok(()) | Err(CommandError::Failed(_) | CommandError::NoAnswer(_))) = (cursor, &ended) {
+    if let (Some(cursor), Ok(()) | Err(CliError::Failed(_) | CliError::NoAnswer(_))) = (cursor, &ended) {
         output::note(format_args!("to continue at the same node, use --after {cursor}"));
     }
     ended
 }
 
 /// Prints changes until there is an error or the output is closed. Connects again if the connection is lost.
-async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<String>) -> Result<(), CommandError> {
+async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<String>) -> Result<(), CliError> {
     let request = RawRequest::get("/watch").query("prefix", watch.prefix.as_deref()).query("key", watch.key.as_deref());
     let mut events = client.stream(&request.clone().query("after", cursor.as_deref()), EVENTS).await?;
     // A cursor is valid at one node only, so the command stays with the first node that answered.
@@ -57,11 +57,7 @@ async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<Stri
 }
 
 /// Prints events until the stream ends, and returns why it ended.
-async fn print(
-    watch: &WatchArgs,
-    mut events: RawResponse,
-    cursor: &mut Option<String>,
-) -> Result<String, CommandError> {
+async fn print(watch: &WatchArgs, mut events: RawResponse, cursor: &mut Option<String>) -> Result<String, CliError> {
     while let Ok(Some(RawEvent { id, name, data, .. })) = events.event().await {
         match &*name {
             "change" if watch.json => output::line(with_cursor(&data, id.as_deref())?)?,
@@ -79,7 +75,7 @@ async fn print(
                 // Nothing can continue from the old cursor.
                 *cursor = None;
                 let why = "the watch missed changes because of a state transfer: read the keys, then watch again";
-                return Err(CommandError::Failed(why.to_owned()));
+                return Err(CliError::Failed(why.to_owned()));
             }
             _ => {}
         }
@@ -103,11 +99,11 @@ fn describe(entry: &Entry) -> String {
     format!("{key}{kind}{expiry} = {}", value.preview())
 }
 
-fn parsed<'a, T: Deserialize<'a>>(data: &'a str) -> Result<T, CommandError> {
-    serde_json::from_str(data).map_err(CommandError::bad_json)
+fn parsed<'a, T: Deserialize<'a>>(data: &'a str) -> Result<T, CliError> {
+    serde_json::from_str(data).map_err(CliError::bad_json)
 }
 
-fn with_cursor(data: &str, cursor: Option<&str>) -> Result<String, CommandError> {
+fn with_cursor(data: &str, cursor: Option<&str>) -> Result<String, CliError> {
     let mut change: Map<String, Value> = parsed(data)?;
     change.insert("cursor".to_owned(), cursor.into());
     Ok(Value::from(change).to_string())

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::client::{NodeClient, parse};
-use super::failure::{CommandError, EMPTY_KEY, NoAnswer};
+use super::failure::{CliError, EMPTY_KEY, NoAnswer};
 use super::nodes::NodeAddresses;
 use super::output;
 use super::session::SavedSession;
@@ -45,10 +45,10 @@ pub(super) struct ReplacesArg {
 }
 
 impl ReplacesArg {
-    pub(super) fn apply(&self, request: RawRequest, session: &SavedSession) -> Result<RawRequest, CommandError> {
+    pub(super) fn apply(&self, request: RawRequest, session: &SavedSession) -> Result<RawRequest, CliError> {
         if self.replaces.as_deref() == Some("seen") && session.context()?.is_none() {
             let detail = "--replaces seen needs a context: use --context, or a --context-file that has one";
-            return Err(CommandError::Usage(detail.to_owned()));
+            return Err(CliError::Usage(detail.to_owned()));
         }
         Ok(request.query("replaces", self.replaces.as_deref()))
     }
@@ -71,7 +71,7 @@ struct Acknowledgements {
 
 impl WriteArgs {
     /// Sends `PATCH /set`. Prints the sum after an add, or else the dot.
-    pub(super) async fn set(&self, client: &NodeClient, request: RawRequest) -> Result<SetAnswer, CommandError> {
+    pub(super) async fn set(&self, client: &NodeClient, request: RawRequest) -> Result<SetAnswer, CliError> {
         let answer = self.send(client, request, "a write with --idempotency-key is safe to repeat there").await?;
         let written: SetAnswer = parse(&answer)?;
         match self.json {
@@ -91,20 +91,18 @@ impl WriteArgs {
         client: &NodeClient,
         request: RawRequest,
         remedy: &str,
-    ) -> Result<RawResponse, CommandError> {
+    ) -> Result<RawResponse, CliError> {
         let mut request = request.query("acks", self.acks.as_deref());
         if let Some(name) = &self.idempotency_key {
             if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err(CommandError::Usage(
-                    "an idempotency key must consist of visible ASCII characters".to_owned(),
-                ));
+                return Err(CliError::Usage("an idempotency key must consist of visible ASCII characters".to_owned()));
             }
             request = request.header("idempotency-key", name);
         }
         let answer = match client.send(&self.session.apply(request)?).await {
             Err(NoAnswer { tried, sent: true }) => {
                 let why = format!("no answer from {tried}; the node may have made the write; {remedy}");
-                return Err(CommandError::Failed(why));
+                return Err(CliError::Failed(why));
             }
             answer => answer?,
         };
@@ -122,24 +120,24 @@ pub(super) fn set_request(mut body: Value, ttl: Option<&Value>) -> RawRequest {
 }
 
 /// Fails if fewer nodes acknowledged the write than `--acks` asked for.
-pub(super) fn check_acks(answer: &RawResponse) -> Result<(), CommandError> {
+pub(super) fn check_acks(answer: &RawResponse) -> Result<(), CliError> {
     if answer.status() != 202 {
         return Ok(());
     }
     let Acknowledgements { durable_on } = parse(answer)?;
     let nodes = durable_on.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
-    Err(CommandError::Negative(format!(
+    Err(CliError::Negative(format!(
         "written, but too few nodes acknowledged it in time: it is on disk at node {nodes}, and replication continues"
     )))
 }
 
 /// Refuses an empty key, and a key that is given twice.
-pub(super) fn check_keys<K: AsRef<str>>(keys: &[K]) -> Result<(), CommandError> {
+pub(super) fn check_keys<K: AsRef<str>>(keys: &[K]) -> Result<(), CliError> {
     let mut seen = BTreeSet::new();
     match keys.iter().map(K::as_ref).find(|key| key.is_empty() || !seen.insert(*key)) {
         None => Ok(()),
-        Some("") => Err(CommandError::Usage(EMPTY_KEY.to_owned())),
-        Some(key) => Err(CommandError::Usage(format!("the key '{}' is given twice", output::shown(key)))),
+        Some("") => Err(CliError::Usage(EMPTY_KEY.to_owned())),
+        Some(key) => Err(CliError::Usage(format!("the key '{}' is given twice", output::shown(key)))),
     }
 }
 

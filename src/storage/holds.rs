@@ -1,4 +1,4 @@
-//! Holds tell a cleanup which old data is still in use. The op log has holds on positions, and the engine on sequence
+//! Holds tell garbage collection which old data is still in use. The op log has holds on positions, and the engine on sequence
 //! numbers. Both drop only data below the lowest hold.
 
 use std::collections::BTreeMap;

@@ -5,6 +5,15 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WallMs(pub u64);
 
+impl WallMs {
+    /// Later than all other times.
+    pub const NEVER: Self = Self(u64::MAX);
+
+    pub fn plus(self, ms: u64) -> Self {
+        Self(self.0.saturating_add(ms))
+    }
+}
+
 /// How far a remote clock may move ours ahead of the wall clock, in milliseconds.
 pub const MAX_REMOTE_AHEAD_MS: u64 = 60_000;
 

@@ -107,7 +107,7 @@ impl<C> Encode<C> for RecordGroup {
         let (class, time) = match self.class {
             RecordClass::Live(time) => (0_u8, time),
             RecordClass::Dead(time) => (1, time),
-            RecordClass::Clearing(time) => (2, time),
+            RecordClass::Legacy(time) => (2, time),
         };
         (self.kind as u8, class, time.0, self.count).encode(to, context)
     }
@@ -116,7 +116,7 @@ impl<C> Encode<C> for RecordGroup {
 impl<'b, C> Decode<'b, C> for RecordGroup {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let (kind, class, time, count): (u8, u8, u64, u64) = from.decode_with(context)?;
-        let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Clearing];
+        let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Legacy];
         let class = classes.get(usize::from(class)).ok_or_else(|| decode::Error::unknown_variant(class.into()))?;
         Ok(Self { kind: collection_type(kind)?, class: class(WallMs(time)), count })
     }

@@ -9,7 +9,9 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::{ByteString, CollectionType, DataType, Expiry, Field, Map, Meta, Name, Part, Reset, Score, Value};
+use crate::types::{
+    ByteString, CollectionType, DataType, Expiry, Field, LegacyValue, Map, Meta, Name, Part, Reset, Score, Value,
+};
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
 const BINARY: u8 = 0;
@@ -39,8 +41,8 @@ impl<C> Encode<C> for Value {
         let (kind, bytes): (u8, &[u8]) = match self {
             Self::String(ByteString::Text(text)) => return to.str(text)?.ok(),
             Self::String(ByteString::Binary(bytes)) => (BINARY, bytes),
-            Self::OldPart(part) => (OLD_PART, &part.to_be_bytes()),
-            Self::OldMap(map) => (OLD_MAP, &encode_map(map)),
+            Self::Legacy(LegacyValue::Part(part)) => (OLD_PART, &part.to_be_bytes()),
+            Self::Legacy(LegacyValue::Map(map)) => (OLD_MAP, &encode_map(map)),
             Self::Part(part) => (PART, &encode_part(part)),
             Self::Head(kind) => (HEAD, &[*kind as u8]),
             Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
@@ -48,7 +50,7 @@ impl<C> Encode<C> for Value {
             Self::Member => (MEMBER, &[]),
             Self::Score(score) => (SCORE, &score.to_bytes()),
             Self::Tombstone => (TOMBSTONE, &[]),
-            Self::Clearing => (CLEARING, &[]),
+            Self::Legacy(LegacyValue::Clearing) => (CLEARING, &[]),
             Self::NotLoaded => return Err(encode::Error::message("a value was not loaded")),
         };
         to.array(2)?.u8(kind)?.bytes(bytes)?.ok()
@@ -64,10 +66,10 @@ impl<'b, C> Decode<'b, C> for Value {
         match (kind, &bytes[..]) {
             (BINARY, bytes) => Ok(Self::from_bytes(bytes)),
             (OLD_PART, bytes) => match bytes.try_into() {
-                Ok(part) => Ok(Self::OldPart(i128::from_be_bytes(part))),
+                Ok(part) => Ok(Self::Legacy(LegacyValue::Part(i128::from_be_bytes(part)))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
-            (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::OldMap(map.into())),
+            (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::Legacy(LegacyValue::Map(map.into()))),
             (PART, bytes) => {
                 let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
                 let (total, base) = (i128::from_be_bytes(total.into()), base.map(|(hlc, number)| (Hlc(hlc), number)));
@@ -81,7 +83,7 @@ impl<'b, C> Decode<'b, C> for Value {
                 Score::from_bytes(bytes).map(Self::Score).ok_or_else(|| decode::Error::message("a score is invalid"))
             }
             (TOMBSTONE, []) => Ok(Self::Tombstone),
-            (CLEARING, []) => Ok(Self::Clearing),
+            (CLEARING, []) => Ok(Self::Legacy(LegacyValue::Clearing)),
             (unknown, _) => Err(decode::Error::unknown_variant(unknown.into())),
         }
     }

@@ -10,7 +10,6 @@ use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
-use crate::types::counter::NotACounter;
 use crate::types::{Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, Siblings};
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -240,7 +239,7 @@ pub enum WriteError {
     #[error(
         "over the limit of {limit} bytes in a hash (CAUSEWAY_MAX_VALUE_BYTES), which holds while a node runs 0.2.0"
     )]
-    OldMapTooLarge { limit: usize },
+    LegacyHashTooLarge { limit: usize },
     /// The answer to [`Change::RemoveExpired`] if all values were renewed or removed meanwhile.
     #[error("no value is due for removal")]
     NothingExpired,
@@ -275,8 +274,8 @@ impl From<Unreadable> for WriteError {
 impl From<ChangeError> for WriteError {
     fn from(error: ChangeError) -> Self {
         match error {
-            ChangeError::NotACounter(NotACounter(key)) => Self::NotACounter { key },
-            ChangeError::OldMapTooLarge(limit) => Self::OldMapTooLarge { limit },
+            ChangeError::NotACounter(key) => Self::NotACounter { key },
+            ChangeError::LegacyHashTooLarge(limit) => Self::LegacyHashTooLarge { limit },
             ChangeError::Unreadable(error) => error.into(),
         }
     }

@@ -18,7 +18,7 @@ use super::Replica;
 use super::effect::{AcceptedWrite, Effect, IdempotentRequest, MonoMs, Now, RequestId, WriteError, WriteResults};
 use super::op::Op;
 use crate::causality::{Dot, Hlc};
-use crate::types::{Change, Key, Life, Ttl};
+use crate::types::{Change, ExpiryChange, Key, Ttl};
 
 /// How long an op is found by its idempotency key. Counts from the op's arrival, or after a restart from its clock
 /// reading.
@@ -223,10 +223,10 @@ fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
         // Only transactions and the node itself make the last three, and they have no idempotency keys.
         Change::Delete | Change::Restart(..) | Change::Elements(..) | Change::RemoveExpired(_) => (0, 0, None),
-        Change::Set(_, Life::For(ttl)) => (1, 0, Some(*ttl)),
+        Change::Set(_, ExpiryChange::Set(ttl)) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
         Change::Add(add) => (3, add.amount as i64, add.ttl),
-        Change::Set(_, Life::Until(expiry)) => (4, expiry.at.0.cast_signed(), None),
+        Change::Set(_, ExpiryChange::Keep(expiry)) => (4, expiry.at.0.cast_signed(), None),
     };
     let ttl_ms = match ttl {
         None => 0,
@@ -336,7 +336,8 @@ mod tests {
     fn change_hash_covers_kind_amount_and_ttl() {
         let ttls = [Ttl::Unlimited, Ttl::Millis(1), Ttl::Millis(2)];
         let add = |amount, ttl| Change::Add(crate::types::Add::new(amount, ttl));
-        let with_ttl = ttls.map(|ttl| [Change::Set("1".into(), Life::For(ttl)), Change::Touch(ttl), add(1, Some(ttl))]);
+        let with_ttl =
+            ttls.map(|ttl| [Change::Set("1".into(), ExpiryChange::Set(ttl)), Change::Touch(ttl), add(1, Some(ttl))]);
         let all = [with_ttl.as_flattened(), &[add(1, None), add(-1, None), Change::Delete]].concat();
         let hashes: BTreeMap<_, _> = all.iter().map(|change| (change_hash("k", change), change)).collect();
         assert_eq!(hashes.len(), all.len());

@@ -74,11 +74,10 @@ impl Op {
 
     /// Whether the op only deletes keys or elements. A delete of elements also writes the head of their collection.
     pub fn only_removes(&self) -> bool {
-        let removes = |element: &ElementEntry| matches!(element.value, None | Some(Value::Tombstone | Value::Clearing));
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
                 && !entry.elements.is_empty()
-                && entry.elements.iter().all(removes)
+                && entry.elements.iter().all(ElementEntry::is_removal)
         };
         self.publication.is_none() && self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))
     }

@@ -120,7 +120,7 @@ impl Replica {
             if !summary.has_new_forms {
                 let before = self.before(&key, summary, dots.len() == held, states)?;
                 let entry = match change {
-                    Change::Set(value, life) => Entry { replaces: dots, ..writer.next.set(key, value, life) },
+                    Change::Set(value, expiry) => Entry { replaces: dots, ..writer.next.set(key, value, expiry) },
                     _ => Entry::new(key, None, dots),
                 };
                 return Ok(Some((entry, before)));

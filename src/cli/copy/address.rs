@@ -6,7 +6,7 @@ use std::{fmt, fs};
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use crate::cli::failure::CommandError;
+use crate::cli::failure::CliError;
 use crate::text;
 
 const DEFAULT_PORT: u16 = 6379;
@@ -23,9 +23,9 @@ pub(super) struct ServerAddress {
 
 impl ServerAddress {
     /// `argument` is the name of the URL in messages.
-    pub(super) fn parse(argument: &str, url: &str, password_file: Option<&Path>) -> Result<Self, CommandError> {
+    pub(super) fn parse(argument: &str, url: &str, password_file: Option<&Path>) -> Result<Self, CliError> {
         let wrong = |why: &str| {
-            CommandError::Usage(format!(
+            CliError::Usage(format!(
                 "{argument} is not a Redis URL: {why} (expected redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE] or \
                  rediss://; in a password, write / ? # as %2F %3F %23)"
             ))
@@ -50,9 +50,9 @@ impl ServerAddress {
     }
 }
 
-fn read_password(path: &Path) -> Result<Vec<u8>, CommandError> {
-    let bytes = fs::read(path).map_err(CommandError::file(path))?;
-    let text = text::decode(&bytes).map_err(|why| CommandError::Usage(format!("{} {why}", path.display())))?;
+fn read_password(path: &Path) -> Result<Vec<u8>, CliError> {
+    let bytes = fs::read(path).map_err(CliError::file(path))?;
+    let text = text::decode(&bytes).map_err(|why| CliError::Usage(format!("{} {why}", path.display())))?;
     Ok(text.trim_start_matches('\u{feff}').trim().into())
 }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
-use crate::cli::failure::CommandError;
+use crate::cli::failure::CliError;
 use crate::cli::nodes::{read_authorities, tls_config};
 use crate::cli::output::shown_bytes;
 use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities};
@@ -84,9 +84,9 @@ impl RedisClient {
         address: &ServerAddress,
         ca_file: Option<&Path>,
         identity: Option<&CertifiedIdentity>,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Self, CliError> {
         if ca_file.is_some() && !address.is_tls {
-            return Err(CommandError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
+            return Err(CliError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
         }
         let tls = address.is_tls.then(|| tls_connector(ca_file, identity)).transpose()?;
         let greeted = async {
@@ -116,25 +116,25 @@ impl RedisClient {
     }
 
     /// Sends one command that must succeed.
-    pub(super) async fn require(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, CommandError> {
+    pub(super) async fn require(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, CliError> {
         let reply = self.call(Commands::of(words)).await?.remove(0);
         reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
     }
 
     /// Sends one command about a key that need not exist. A master of a Redis Cluster may not have its slot, and then
     /// the reply is empty.
-    pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CommandError> {
+    pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         let reply = self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0);
         Ok(reply.or_else(|why| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) }))
     }
 
     /// Returns one reply for each command.
-    pub(super) async fn call(&mut self, commands: Commands) -> Result<Vec<Reply>, CommandError> {
+    pub(super) async fn call(&mut self, commands: Commands) -> Result<Vec<Reply>, CliError> {
         self.call_within(commands, REPLY_BYTES).await
     }
 
     /// Like [`Self::call`]. A reply that would bring the memory of all over `budget` is skipped, and becomes an error.
-    pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CommandError> {
+    pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
         let replies = self.exchange(commands, budget).await?;
         match replies.iter().filter_map(|reply| reply.as_ref().err()).find(|why| has_code(why, &FATAL_CODES)) {
             Some(why) => Err(failed(&self.name, why)),
@@ -142,7 +142,7 @@ impl RedisClient {
         }
     }
 
-    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CommandError> {
+    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
         let Self { name, reader, writer, reply_bytes, has_answered } = self;
         // A server may stop reading until its replies are read, so both happen at once.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
@@ -171,11 +171,11 @@ fn has_code(error: &str, codes: &[&str]) -> bool {
     error.split(' ').next().is_some_and(|code| codes.contains(&code))
 }
 
-fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CommandError {
-    CommandError::Failed(format!("{server}: {why}"))
+fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CliError {
+    CliError::Failed(format!("{server}: {why}"))
 }
 
-fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CommandError> {
+fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CliError> {
     let authorities = ca_file.map_or_else(|| Ok(TrustedAuthorities::of_system()), read_authorities)?;
     let mut config = tls_config(ServerTrust::Authorities(Some(&authorities)), identity)?;
     config.alpn_protocols.clear();

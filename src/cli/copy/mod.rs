@@ -17,7 +17,7 @@ use self::address::ServerAddress;
 use self::connection::{Commands, RedisClient};
 use self::progress::Progress;
 use self::transfer::Transfer;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{read_pem, unusable};
 use super::output::counted;
 use crate::security::tls::CertifiedIdentity;
@@ -57,11 +57,11 @@ struct Database {
     with_field_expiry: u64,
 }
 
-pub(super) async fn run(copy: &CopyArgs) -> Result<(), CommandError> {
+pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let from = ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref())?;
     let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref())?;
     if from.database.is_none() && to.database.is_some() {
-        return Err(CommandError::Usage("TO names a database, so FROM must name one, too".to_owned()));
+        return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
     }
     let identity = identity(copy)?;
     let mut source = RedisClient::connect(&from, copy.from_ca_file.as_deref(), identity.as_ref()).await?;
@@ -90,14 +90,14 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CommandError> {
     transfer.progress.finish()
 }
 
-fn identity(copy: &CopyArgs) -> Result<Option<CertifiedIdentity>, CommandError> {
+fn identity(copy: &CopyArgs) -> Result<Option<CertifiedIdentity>, CliError> {
     let Some((certificate, key)) = copy.cert_file.as_ref().zip(copy.key_file.as_ref()) else { return Ok(None) };
     let identity = CertifiedIdentity::parse(&read_pem(certificate)?, &read_pem(key)?);
     identity.map(Some).map_err(|why| unusable(if why[0].is_of_key() { key } else { certificate }, &why[0]))
 }
 
 /// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
-async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>, CommandError> {
+async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>, CliError> {
     // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
     // waits for the first, and fails without the second.
     source.require(&[b"SELECT", first.to_string().as_bytes()]).await?;
@@ -116,15 +116,15 @@ async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>
 
 /// Writes a key to the target, and looks for it at the source. If both hold the same data, as two nodes of a cluster do,
 /// replacing a large collection would delete it before it is read.
-async fn check_separate(Transfer { source, target, .. }: &mut Transfer) -> Result<(), CommandError> {
+async fn check_separate(Transfer { source, target, .. }: &mut Transfer) -> Result<(), CliError> {
     let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
     target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
     // Gives the key half a second to reach all replicas.
     target.call(Commands::of(&[b"WAIT", b"1000", b"500"])).await?;
     let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
     target.require(&[b"DEL", key.as_bytes()]).await?;
-    match found.map_err(|why| CommandError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
-        true => Err(CommandError::Usage("FROM and TO hold the same data: a write to TO appears at FROM".to_owned())),
+    match found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
+        true => Err(CliError::Usage("FROM and TO hold the same data: a write to TO appears at FROM".to_owned())),
         false => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use crate::cli::failure::CommandError;
+use crate::cli::failure::CliError;
 use crate::cli::output::{self, counted};
 
 const BAR_WIDTH: u64 = 24;
@@ -34,12 +34,12 @@ impl Progress {
         self.show();
     }
 
-    pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CommandError> {
+    pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CliError> {
         self.omissions += 1;
         self.hide();
         match output::line(format_args!("left out {what}: {why}")) {
             // The copy must not end as a success because nobody reads the list.
-            Err(CommandError::Closed) => Ok(()),
+            Err(CliError::Closed) => Ok(()),
             printed => printed,
         }
     }
@@ -67,13 +67,13 @@ impl Progress {
         self.copied as f64 / self.began.elapsed().as_secs_f64()
     }
 
-    pub(super) fn finish(mut self) -> Result<(), CommandError> {
+    pub(super) fn finish(mut self) -> Result<(), CliError> {
         self.hide();
         let (keys, seconds) = (counted(self.copied, "key"), self.began.elapsed().as_secs_f64());
         let printed = output::line(format_args!("copied {keys} in {seconds:.1} s"));
         match self.omissions {
             0 => printed,
-            count => Err(CommandError::Negative(format!("the copy is incomplete: {}", counted(count, "omission")))),
+            count => Err(CliError::Negative(format!("the copy is incomplete: {}", counted(count, "omission")))),
         }
     }
 }

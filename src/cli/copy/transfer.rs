@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::connection::{Commands, REPLY_BYTES, RedisClient, Reply};
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
 use super::progress::Progress;
-use crate::cli::failure::CommandError;
+use crate::cli::failure::CliError;
 use crate::cli::output::{escaped_bytes, shown_bytes};
 
 const FIRST_BATCH_KEYS: usize = 16;
@@ -39,39 +39,39 @@ impl Transfer {
         mut source: RedisClient,
         target: RedisClient,
         progress: Progress,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Self, CliError> {
         let tells_expiry_time = source.probe(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
         Ok(Self { source, target, progress, tells_expiry_time, database: 0 })
     }
 
     /// Chooses the databases. The inner error is the target's refusal.
-    pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CommandError> {
+    pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CliError> {
         self.database = from;
         self.source.require(&[b"SELECT", from.to_string().as_bytes()]).await?;
         Ok(self.target.call(Commands::of(&[b"SELECT", to.to_string().as_bytes()])).await?.remove(0).map(drop))
     }
 
-    pub(super) async fn copy_database(&mut self) -> Result<(), CommandError> {
+    pub(super) async fn copy_database(&mut self) -> Result<(), CliError> {
         let (mut next, mut count) = (Some(0), FIRST_BATCH_KEYS);
         while let Some(cursor) = next {
             let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
             let mut keys = match self.source.call(Commands::of(&[b"SCAN", &cursor, b"COUNT", &wanted])).await?.remove(0)
             {
                 Ok(keys) => keys,
-                Err(why) if count == 1 => return Err(CommandError::Failed(format!("SCAN failed: {why}"))),
+                Err(why) if count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),
                 Err(_) => {
                     count /= 2;
                     continue;
                 }
             };
-            next = take_cursor(&mut keys).map_err(CommandError::Failed)?;
+            next = take_cursor(&mut keys).map_err(CliError::Failed)?;
             count = resized(count, self.copy_batch(&keys).await?).min(MAX_SCAN_COUNT);
         }
         Ok(())
     }
 
     /// Returns the size of the first pages.
-    async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CommandError> {
+    async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CliError> {
         let (mut questions, mut reads, mut writes) = <(Commands, Commands, Commands)>::default();
         let (mut requests, mut written, mut large) = (Vec::new(), Vec::new(), Vec::new());
         keys.iter().for_each(|key| questions.push(&[b"TYPE", key]));
@@ -106,7 +106,7 @@ impl Transfer {
     }
 
     /// Returns whether the key existed. If the target got only a part of the key, it is deleted there.
-    async fn copy_alone(&mut self, key: &[u8]) -> Result<KeyOutcome<bool>, CommandError> {
+    async fn copy_alone(&mut self, key: &[u8]) -> Result<KeyOutcome<bool>, CliError> {
         let mut has_written = false;
         let outcome = self.copy_pages(key, &mut has_written).await?;
         if has_written && outcome != Ok(true) {
@@ -115,7 +115,7 @@ impl Transfer {
         Ok(outcome)
     }
 
-    async fn copy_pages(&mut self, key: &[u8], has_written: &mut bool) -> Result<KeyOutcome<bool>, CommandError> {
+    async fn copy_pages(&mut self, key: &[u8], has_written: &mut bool) -> Result<KeyOutcome<bool>, CliError> {
         let mut request = match first_request(self.source.call(Commands::of(&[b"TYPE", key])).await?.remove(0)) {
             Ok(Some(request)) => request,
             outcome => return Ok(outcome.map(|_| false)),
@@ -175,7 +175,7 @@ impl Transfer {
     }
 
     /// `outcome` tells whether the key existed.
-    fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CommandError> {
+    fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CliError> {
         self.progress.count_key(outcome == Ok(true));
         let Err(why) = outcome else { return Ok(()) };
         self.progress.leave_out(&format!("'{}' in database {}", escaped_bytes(key), self.database), &why)

@@ -6,7 +6,7 @@ use causeway_client::RawRequest;
 use clap::Args;
 
 use super::client::NodeClient;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted};
 use view::MembersAnswer;
@@ -21,7 +21,7 @@ pub struct MembersArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&members.nodes, own)?;
     let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
     let disagreements = cluster.disagreements();
@@ -34,5 +34,5 @@ pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<()
         problems.push(format!("the nodes disagree: {}", counted(disagreements.len() as u64, "difference")));
     }
     problems.extend(cluster.never_answered().iter().map(|node| format!("{node} has never answered")));
-    if problems.is_empty() { Ok(()) } else { Err(CommandError::Negative(problems.join("; "))) }
+    if problems.is_empty() { Ok(()) } else { Err(CliError::Negative(problems.join("; "))) }
 }

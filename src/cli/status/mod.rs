@@ -7,7 +7,7 @@ use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
 
 use super::client::{EVENTS, NodeClient, parse};
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD};
 use clock::StatusClock;
@@ -30,7 +30,7 @@ pub struct StatusArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(status: &StatusArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(status: &StatusArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&status.nodes, own)?;
     if status.watch {
         return watch(status, &client).await;
@@ -53,7 +53,7 @@ async fn report(client: &NodeClient, cluster: &StatusAnswer) -> String {
     }
 }
 
-async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CommandError> {
+async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError> {
     let request = RawRequest::get("/cluster/events");
     let mut events = client.stream(&request, EVENTS).await?;
     loop {
@@ -67,7 +67,7 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CommandEr
     }
 }
 
-async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse) -> Result<(), CommandError> {
+async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse) -> Result<(), CliError> {
     while let Ok(Some(event)) = events.event().await {
         if event.name != "cluster" {
             continue;
@@ -76,7 +76,7 @@ async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse)
             output::line(event.data)?;
             continue;
         }
-        let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CommandError::bad_json)?;
+        let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CliError::bad_json)?;
         let report = report(client, &cluster).await;
         if output::is_terminal() {
             output::bytes(CLEAR)?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::client::NodeClient;
-use super::failure::CommandError;
+use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
@@ -58,15 +58,15 @@ struct Difference {
     buckets_left_out: usize,
 }
 
-pub(super) async fn run(verify: &VerifyArgs, own: NodeLookup<'_>) -> Result<(), CommandError> {
+pub(super) async fn run(verify: &VerifyArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
     let client = NodeClient::new(&verify.nodes, own)?;
     if client.nodes.len() < 2 {
         let detail = "verify compares nodes: name at least two, with --node URL --node URL or in CAUSEWAY_NODE";
-        return Err(CommandError::Usage(detail.to_owned()));
+        return Err(CliError::Usage(detail.to_owned()));
     }
     let mut named = BTreeSet::new();
     if let Some(again) = client.nodes.iter().find(|node| !named.insert(*node)) {
-        return Err(CommandError::Usage(format!("the same node twice: {again}; name each node only once")));
+        return Err(CliError::Usage(format!("the same node twice: {again}; name each node only once")));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(verify.wait);
     let VerifyRound { fingerprints, unanswered, verdict } = compare_until(&client, deadline).await?;
@@ -87,13 +87,13 @@ pub(super) async fn run(verify: &VerifyArgs, own: NodeLookup<'_>) -> Result<(), 
 /// The result of one comparison of all nodes.
 struct VerifyRound {
     fingerprints: Vec<(String, Fingerprint)>,
-    unanswered: Vec<(String, CommandError)>,
+    unanswered: Vec<(String, CliError)>,
     verdict: Verdict,
 }
 
 /// Repeats the comparison until all nodes can be compared, some of them differ, a node fails, or the deadline has
 /// passed.
-async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyRound, CommandError> {
+async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyRound, CliError> {
     let mut pause = FIRST_PAUSE;
     loop {
         let round = ask_all(client).await?;
@@ -116,7 +116,7 @@ async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyR
     }
 }
 
-async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
+async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CliError> {
     let request = RawRequest::get("/fingerprint").timeout(FINGERPRINT_TIMEOUT);
     let answers = join_all(client.nodes.iter().map(async |node| client.only(node).fetch(&request).await)).await;
     let (mut fingerprints, mut unanswered): (Vec<(String, Fingerprint)>, Vec<_>) = (Vec::new(), Vec::new());
@@ -130,7 +130,7 @@ async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
     for (url, fingerprint) in &fingerprints {
         if let Some(first) = seen.insert(fingerprint.node, url) {
             let detail = format!("{first} and {url} are both node {}: name each node only once", fingerprint.node);
-            return Err(CommandError::Failed(detail));
+            return Err(CliError::Failed(detail));
         }
     }
     let verdict = judge(fingerprints.iter().map(|(_, fingerprint)| fingerprint));
@@ -138,8 +138,8 @@ async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CommandError> {
 }
 
 /// Whether the node is busy and may answer soon.
-fn is_busy(failure: &CommandError) -> bool {
-    matches!(failure, CommandError::Refused { status: 503, .. })
+fn is_busy(failure: &CliError) -> bool {
+    matches!(failure, CliError::Refused { status: 503, .. })
 }
 
 /// Finds the keys that differ between two nodes.
@@ -147,7 +147,7 @@ async fn difference(
     client: &NodeClient,
     ((one, fingerprint), (other, another)): (&(String, Fingerprint), &(String, Fingerprint)),
     deadline: Instant,
-) -> Result<Difference, CommandError> {
+) -> Result<Difference, CliError> {
     let buckets = fingerprint.buckets_that_differ(another);
     let mut keys: Vec<KeyDifference> = Vec::new();
     let mut done = 0;
@@ -172,7 +172,7 @@ async fn both_buckets(
     (one, other): (&str, &str),
     bucket: usize,
     deadline: Instant,
-) -> Result<Option<(BucketAnswer, BucketAnswer)>, CommandError> {
+) -> Result<Option<(BucketAnswer, BucketAnswer)>, CliError> {
     let request = RawRequest::get("/fingerprint").query("bucket", &*bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
     let (one, other) = (client.only(one), client.only(other));
     loop {
@@ -188,21 +188,19 @@ async fn both_buckets(
 fn outcome(
     verdict: &Verdict,
     fingerprints: &[(String, Fingerprint)],
-    unanswered: &[(String, CommandError)],
-) -> Result<(), CommandError> {
+    unanswered: &[(String, CliError)],
+) -> Result<(), CliError> {
     match verdict {
-        Verdict::Differ(_) => {
-            Err(CommandError::Negative("nodes that have the same ops hold different states".to_owned()))
-        }
+        Verdict::Differ(_) => Err(CliError::Negative("nodes that have the same ops hold different states".to_owned())),
         _ if !unanswered.is_empty() => {
             let why: Vec<String> = unanswered.iter().map(|(_, failure)| failure.to_string()).collect();
-            Err(CommandError::Failed(format!("could not be compared: {}", why.join("; "))))
+            Err(CliError::Failed(format!("could not be compared: {}", why.join("; "))))
         }
         Verdict::Equal => Ok(()),
         Verdict::OtherOps => {
             let ops = |(url, fingerprint): &(String, Fingerprint)| format!("{url} has {} ops", fingerprint.ops());
             let ops: Vec<String> = fingerprints.iter().map(ops).collect();
-            Err(CommandError::Failed(format!(
+            Err(CliError::Failed(format!(
                 "could not be compared: the nodes still hold different ops ({}); stop writing, or see with 'causeway \
                  status' whether a link is down",
                 ops.join(", ")
@@ -212,14 +210,14 @@ fn outcome(
 }
 
 fn report(
-    outcome: &Result<(), CommandError>,
+    outcome: &Result<(), CliError>,
     fingerprints: &[(String, Fingerprint)],
-    unanswered: &[(String, CommandError)],
+    unanswered: &[(String, CliError)],
     differences: &[Difference],
 ) -> String {
     let result = match outcome {
         Ok(()) => "equal",
-        Err(CommandError::Negative(_)) => "differ",
+        Err(CliError::Negative(_)) => "differ",
         Err(_) => "not-compared",
     };
     let answered = fingerprints.iter().map(|(url, Fingerprint { node, vector, keys, fingerprint, .. })| {
@@ -231,10 +229,10 @@ fn report(
 }
 
 fn describe(
-    outcome: &Result<(), CommandError>,
+    outcome: &Result<(), CliError>,
     fingerprints: &[(String, Fingerprint)],
     differences: &[Difference],
-) -> Result<(), CommandError> {
+) -> Result<(), CliError> {
     if let (Ok(()), [(_, Fingerprint { keys, fingerprint, .. }), ..]) = (outcome, fingerprints) {
         let (nodes, keys) = (fingerprints.len(), counted(*keys, "key"));
         return output::line(format_args!("{GOOD}equal{GOOD:#}: {nodes} nodes, {keys}, fingerprint {fingerprint}"));

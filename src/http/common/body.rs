@@ -102,7 +102,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
 pub(crate) async fn json(options: &HttpOptions, request: Request) -> Result<RequestBody<'_>, Problem> {
     let (parts, body) = request.into_parts();
     headers::json_body(&parts.method, &parts.headers)?;
-    let limit = SizeLimit { bytes: options.limits.request_bytes, value_of: None };
+    let limit = BodyLimit { bytes: options.limits.request_bytes, value_of: None };
     limit.check_announced(&parts.headers)?;
     timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| timed_out(options))?
 }
@@ -117,7 +117,7 @@ pub(crate) async fn value<'a>(
     headers::raw_body(&parts.headers)?;
     let HttpLimits { value_bytes, request_bytes, .. } = options.limits;
     let limit =
-        SizeLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
+        BodyLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
     limit.check_announced(&parts.headers)?;
     timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| timed_out(options))?
 }
@@ -138,13 +138,13 @@ fn length(headers: &HeaderMap) -> Option<usize> {
 }
 
 #[derive(Clone, Copy)]
-struct SizeLimit<'a> {
+struct BodyLimit<'a> {
     bytes: usize,
     /// The key, if this is the limit of values and not that of requests.
     value_of: Option<&'a str>,
 }
 
-impl SizeLimit<'_> {
+impl BodyLimit<'_> {
     /// Checks `Content-Length`. A client that sent `Expect` need not send a body that is refused here.
     fn check_announced(self, headers: &HeaderMap) -> Result<(), Problem> {
         if length(headers).is_some_and(|length| length > self.bytes) { Err(self.exceeded()) } else { Ok(()) }
@@ -161,7 +161,7 @@ impl SizeLimit<'_> {
     }
 }
 
-async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: SizeLimit<'_>) -> Result<RequestBody<'a>, Problem> {
+async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>) -> Result<RequestBody<'a>, Problem> {
     let mut held = options.bodies.lease(0);
     let announced = body.size_hint().exact().map_or(limit.bytes, |bytes| bytes as usize);
     let mut frames = body.into_data_stream();

@@ -52,7 +52,7 @@ pub(crate) fn keys(text: &str, limits: &HttpLimits) -> Result<Vec<Key>, Problem>
 /// The boolean in `{"name": true}`.
 pub(crate) fn flag(text: &str, name: &'static str) -> Result<bool, Problem> {
     let findings = JsonFindings::default();
-    field(text, name, Flag { name, findings: &findings }, &findings)
+    field(text, name, FlagSeed { name, findings: &findings }, &findings)
 }
 
 fn distinct<'a>(keys: impl ExactSizeIterator<Item = &'a Key>) -> Result<(), Problem> {
@@ -253,12 +253,12 @@ impl<S: JsonShape + Copy> JsonShape for SingleField<'_, S> {
 
 /// A boolean.
 #[derive(Clone, Copy)]
-struct Flag<'a> {
+struct FlagSeed<'a> {
     name: &'static str,
     findings: &'a JsonFindings,
 }
 
-impl JsonShape for Flag<'_> {
+impl JsonShape for FlagSeed<'_> {
     type Out = bool;
 
     fn other(self, found: &'static str) -> bool {

@@ -211,7 +211,7 @@ impl From<SubmitError> for Problem {
                 .with("address", peer.address),
             SubmitError::Refused(WriteError::NotACounter { key }) => Self::new(Kind::NotACounter, detail).about(&key),
             // No request of this API removes expired values or writes a hash.
-            SubmitError::Refused(WriteError::NothingExpired | WriteError::OldMapTooLarge { .. }) => {
+            SubmitError::Refused(WriteError::NothingExpired | WriteError::LegacyHashTooLarge { .. }) => {
                 Self::new(Kind::Internal, detail)
             }
             SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),

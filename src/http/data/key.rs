@@ -19,7 +19,7 @@ use crate::http::common::refusals::refusals;
 use crate::http::common::view::Resolve;
 use crate::http::common::{body, query, routes, ttl};
 use crate::types::key_name::counted_bytes;
-use crate::types::{Change, Key, Life, Value};
+use crate::types::{Change, ExpiryChange, Key, Value};
 
 refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CollectionTooLarge]);
 
@@ -70,7 +70,7 @@ pub(super) async fn put(State(state): SharedDataState, request: Request) -> Resu
     let body = body::value(&state.options, request, &key).await?;
     let value = Value::from_bytes(body.as_bytes());
     let held = body.made_into(1)?;
-    Ok(write.submit(vec![(key, Change::Set(value, Life::For(ttl)))], held).await?.answer())
+    Ok(write.submit(vec![(key, Change::Set(value, ExpiryChange::Set(ttl)))], held).await?.answer())
 }
 
 refusals!(DeleteRefusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem::OF_WRITE, &[Kind::KeyTooLong]);

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use super::*;
 use crate::causality::{Hlc, WallMs};
 use crate::types::{
-    Change, CollectionType, EventFlags, Expiry, Key, Keyspace, KeyspaceError, KeyspaceLimits, Life, Message,
+    Change, CollectionType, EventFlags, Expiry, ExpiryChange, Key, Keyspace, KeyspaceError, KeyspaceLimits, Message,
 };
 
 struct RecordingSink {
@@ -54,7 +54,7 @@ fn start_with_sink(flags: &str) -> (RunningNode, Arc<RecordingSink>) {
 }
 
 fn ending(key: &str, at: WallMs) -> (Key, Change) {
-    (key.into(), Change::Set("v".into(), Life::Until(Expiry { stamp: Hlc(1), at, ttl_ms: 1 })))
+    (key.into(), Change::Set("v".into(), ExpiryChange::Keep(Expiry { stamp: Hlc(1), at, ttl_ms: 1 })))
 }
 
 async fn run(node: &NodeHandle, commands: impl FnOnce(&mut Keyspace) -> Result<(), KeyspaceError>) {

@@ -73,7 +73,7 @@ pub struct Telemetry {
     observer: Arc<TelemetryObserver>,
     /// Spans lost because events came too fast, and because the collector did not accept them.
     lost: [IntCounter; 2],
-    spans: Option<Pipeline>,
+    spans: Option<ExportPipeline>,
 }
 
 /// Counts the spans that were lost for one reason.
@@ -82,7 +82,7 @@ fn lost(reason: &str) -> IntCounter {
     IntCounter::with_opts(about.const_label("reason", reason)).expect("the name and the label are valid")
 }
 
-struct Pipeline {
+struct ExportPipeline {
     provider: SdkTracerProvider,
     sampler: Sampler,
     worker: SpanWorker,
@@ -136,7 +136,7 @@ impl Telemetry {
         let tracer = provider.tracer(SCOPE);
         let (worker, span_queue) =
             SpanWorker::start(node, tracer, provider.clone(), health, traces.max_queue, lost[0].clone())?;
-        let spans = Some(Pipeline { provider, sampler: traces.sampler.clone(), worker });
+        let spans = Some(ExportPipeline { provider, sampler: traces.sampler.clone(), worker });
         Ok(Self { observer: Arc::new(TelemetryObserver::new(node, Some(span_queue))), lost, spans })
     }
 
@@ -170,7 +170,7 @@ impl Telemetry {
 
     /// Exports what is left, for at most `timeout`. Returns `false` if something was not exported.
     pub async fn shutdown(self, timeout: Duration) -> bool {
-        let Some(Pipeline { provider, worker, .. }) = self.spans else { return true };
+        let Some(ExportPipeline { provider, worker, .. }) = self.spans else { return true };
         // This thread is abandoned if it takes too long, so that the shutdown never waits for a collector.
         let end = spawn_blocking(move || worker.stop() && provider.shutdown_with_timeout(timeout).is_ok());
         matches!(tokio::time::timeout(timeout, end).await, Ok(Ok(true)))

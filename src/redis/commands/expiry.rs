@@ -59,8 +59,8 @@ pub(super) fn ttl_until(end_ms: i64, now: WallMs) -> Option<Ttl> {
 pub(super) fn set_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let (key, time, [nx, xx, gt, lt]) = (call.key()?, call.bytes()?, conditions(call)?);
     let (end, now) = (form.end(call, time)?, call.keys.now());
-    let Some(Outline { life, .. }) = call.keys.outline(&key)? else { return Ok(false.into()) };
-    let is_excluded = match life.end(now).map(|old| old.0.cast_signed()) {
+    let Some(Outline { expiry, .. }) = call.keys.outline(&key)? else { return Ok(false.into()) };
+    let is_excluded = match expiry.end(now).map(|old| old.0.cast_signed()) {
         None => xx || gt,
         Some(old) => nx || (gt && end <= old) || (lt && end >= old),
     };
@@ -90,7 +90,7 @@ fn conditions(call: &mut Call) -> Result<[bool; 4]> {
 
 pub(super) fn persist(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let expires = call.keys.outline(&key)?.is_some_and(|item| item.life.end(call.keys.now()).is_some());
+    let expires = call.keys.outline(&key)?.is_some_and(|item| item.expiry.end(call.keys.now()).is_some());
     if expires {
         call.keys.renew(&key, Ttl::Unlimited)?;
     }
@@ -99,7 +99,7 @@ pub(super) fn persist(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn get_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let key = call.key()?;
-    Ok(Reply::Integer(match call.keys.outline(&key)?.map(|item| item.life.end(call.keys.now())) {
+    Ok(Reply::Integer(match call.keys.outline(&key)?.map(|item| item.expiry.end(call.keys.now())) {
         None => -2,
         Some(None) => -1,
         Some(Some(end)) => (end.0.cast_signed() - form.zero_ms(call)).saturating_add(form.unit_ms / 2) / form.unit_ms,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::blocking::{self, take_first};
-use super::ordered::{self, Ranks, Removal, take_end};
+use super::ordered::{self, RangeRemoval, Ranks, take_end};
 use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, error, wrong_arity};
 use crate::redis::reply::{OK, Reply, check_size};
@@ -151,7 +151,7 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
 pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
     let (key, count, value) = (call.key()?, call.integer()?, call.bytes()?);
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    let removal = Removal { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
+    let removal = RangeRemoval { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
     Ok(removal.of_span(call, &key, Span::all(List))?.cast_signed().into())
 }
 
@@ -161,5 +161,5 @@ pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
         let kept = ranks.within(length);
         [0..kept.start, kept.end..length]
     };
-    Removal::trim(List).of_ranks(call, &key, outside).map(|_| OK)
+    RangeRemoval::trim(List).of_ranks(call, &key, outside).map(|_| OK)
 }

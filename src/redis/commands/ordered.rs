@@ -112,7 +112,7 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
 
 /// Which elements a removal takes. It removes as many as suit one op. If more remain, it notes that in the session, and its
 /// command is called again. Its methods return how many elements the command has removed so far.
-pub(super) struct Removal<'a> {
+pub(super) struct RangeRemoval<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
@@ -127,7 +127,7 @@ struct RemovalBatch {
     is_last: bool,
 }
 
-impl Removal<'_> {
+impl RangeRemoval<'_> {
     pub(super) fn trim(kind: CollectionType) -> Self {
         Self { kind, from: End::First, most: u64::MAX, value: None, cause: Some(Cause::Trim) }
     }

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::elements::{self, ElementList};
-use super::ordered::{self, Ranks, Removal};
+use super::ordered::{self, RangeRemoval, Ranks};
 use crate::redis::call::Call;
 use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::redis::numbers::{double, integer, lenient_double};
@@ -168,10 +168,10 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let key = call.key()?;
     let removed = if by == RangeBy::Rank {
         let ranks = Ranks::take(call)?;
-        Removal::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
+        RangeRemoval::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
     } else {
         let span = span(by, call.bytes()?, call.bytes()?)?;
-        Removal::trim(SortedSet).of_span(call, &key, span)
+        RangeRemoval::trim(SortedSet).of_span(call, &key, span)
     };
     Ok(removed?.cast_signed().into())
 }

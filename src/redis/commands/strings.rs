@@ -5,7 +5,7 @@ use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, error};
 use crate::redis::reply::{OK, Reply, check_size};
 use crate::security::auth::Scope;
-use crate::types::{Item, Life, Limit, Ttl};
+use crate::types::{ExpiryChange, Item, Limit, Ttl};
 
 fn value_of(item: Option<Item>) -> Reply {
     item.map(|item| item.value).into()
@@ -22,13 +22,13 @@ struct StringOptions<'a> {
     /// `XX` or `NX`.
     must_exist: Option<bool>,
     returns_old: bool,
-    life: Option<LifeOption>,
+    expiry: Option<ExpiryOption>,
     /// The number after `EX` and the like.
     time: &'a [u8],
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum LifeOption {
+enum ExpiryOption {
     Keep,
     Persist,
     End(TimeForm),
@@ -46,10 +46,10 @@ impl<'a> StringOptions<'a> {
             match &option[..] {
                 "nx" | "xx" if is_set => choose(&mut options.must_exist, option == "xx")?,
                 "get" if is_set => options.returns_old = true,
-                "keepttl" if is_set => choose(&mut options.life, LifeOption::Keep)?,
-                "persist" if !is_set => choose(&mut options.life, LifeOption::Persist)?,
+                "keepttl" if is_set => choose(&mut options.expiry, ExpiryOption::Keep)?,
+                "persist" if !is_set => choose(&mut options.expiry, ExpiryOption::Persist)?,
                 other => {
-                    choose(&mut options.life, LifeOption::End(TimeForm::of_option(other).ok_or(SYNTAX)?))?;
+                    choose(&mut options.expiry, ExpiryOption::End(TimeForm::of_option(other).ok_or(SYNTAX)?))?;
                     options.time = call.bytes()?;
                 }
             }
@@ -59,7 +59,7 @@ impl<'a> StringOptions<'a> {
 
     /// Returns `None` if the end is not in the future.
     fn ttl(&self, call: &Call) -> Result<Option<Ttl>> {
-        let Some(LifeOption::End(form)) = self.life else { return Ok(Some(Ttl::Unlimited)) };
+        let Some(ExpiryOption::End(form)) = self.expiry else { return Ok(Some(Ttl::Unlimited)) };
         Ok(ttl_until(form.positive_end(call, self.time)?, call.keys.now()))
     }
 }
@@ -70,21 +70,23 @@ pub(super) fn set(call: &mut Call) -> Result<Reply> {
 }
 
 fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) -> Result<Reply> {
-    let (ttl, keeps_life) = (options.ttl(call)?, options.life == Some(LifeOption::Keep));
+    let (ttl, keeps_expiry) = (options.ttl(call)?, options.expiry == Some(ExpiryOption::Keep));
     let old = if options.returns_old {
         call.require(Scope::Read)?;
         call.keys.string(key)?
     } else {
         None
     };
-    let life =
-        if keeps_life || options.must_exist.is_some() { call.keys.outline(key)?.map(|it| it.life) } else { None };
-    let applies = options.must_exist.is_none_or(|must_exist| must_exist == life.is_some());
+    let expiry =
+        if keeps_expiry || options.must_exist.is_some() { call.keys.outline(key)?.map(|it| it.expiry) } else { None };
+    let applies = options.must_exist.is_none_or(|must_exist| must_exist == expiry.is_some());
     match ttl {
         _ if !applies => {}
-        Some(ttl) => {
-            call.keys.set(key, value, if keeps_life { life.unwrap_or(Life::UNLIMITED) } else { Life::For(ttl) })?
-        }
+        Some(ttl) => call.keys.set(
+            key,
+            value,
+            if keeps_expiry { expiry.unwrap_or(ExpiryChange::UNLIMITED) } else { ExpiryChange::Set(ttl) },
+        )?,
         None => drop(call.keys.delete(key)?),
     }
     Ok(if options.returns_old { value_of(old) } else { applies.then_some(OK).into() })
@@ -92,7 +94,12 @@ fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) ->
 
 pub(super) fn set_expiring(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let (key, time, value) = (call.key()?, call.bytes()?, call.bytes()?);
-    set_with(call, &key, value, StringOptions { life: Some(LifeOption::End(form)), time, ..StringOptions::default() })
+    set_with(
+        call,
+        &key,
+        value,
+        StringOptions { expiry: Some(ExpiryOption::End(form)), time, ..StringOptions::default() },
+    )
 }
 
 pub(super) fn getset(call: &mut Call) -> Result<Reply> {
@@ -109,9 +116,9 @@ pub(super) fn getdel(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn getex(call: &mut Call) -> Result<Reply> {
     let (key, options) = (call.key()?, StringOptions::take(call, false)?);
-    let Some(Item { value, life, .. }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
+    let Some(Item { value, expiry, .. }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
     match options.ttl(call)? {
-        Some(Ttl::Unlimited) if options.life.is_none() || life.end(call.keys.now()).is_none() => {}
+        Some(Ttl::Unlimited) if options.expiry.is_none() || expiry.end(call.keys.now()).is_none() => {}
         Some(ttl) => call.keys.renew(&key, ttl)?,
         None => call.keys.delete_stored(&key)?,
     }
@@ -133,7 +140,7 @@ pub(super) fn mset(call: &mut Call) -> Result<Reply> {
     call.check_key_count(call.args.len() / 2)?;
     for (name, value) in call.pairs()? {
         let key = call.key_in(call.session.database, name)?;
-        call.keys.set(&key, value, Life::UNLIMITED)?;
+        call.keys.set(&key, value, ExpiryChange::UNLIMITED)?;
     }
     Ok(OK)
 }

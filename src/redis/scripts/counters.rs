@@ -54,10 +54,10 @@ impl ScriptCounters<'_> {
     }
 }
 
-/// Turns the value that a first hit has written into an increment of 0. The key keeps its life.
+/// Turns the value that a first hit has written into an increment of 0. The key keeps its expiry.
 pub(super) fn count_first_hit(call: &mut Call, key: &str) -> Result<()> {
     let Some(written) = call.keys.outline(key)? else { return Ok(()) };
-    Ok(call.keys.add(key, Some(Item { value: ShownValue::Counter(0), life: written.life }), 1)?)
+    Ok(call.keys.add(key, Some(Item { value: ShownValue::Counter(0), expiry: written.expiry }), 1)?)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::{DiskOptions, OnDisk, Storage, origin, update};
 use crate::causality::{Dot, Hlc, NodeId, WallMs};
 use crate::replica::{Append, Checkpoint, KeyStates, Op};
 use crate::storage::{BatchLimit, StoredOp};
-use crate::types::{Entry, Expiry, Key, Removal, Siblings, Ttl, Value};
+use crate::types::{Entry, Expiry, Key, LegacyValue, Removal, Siblings, Ttl, Value};
 
 const KEYS: [&str; 4] = ["a", "a/b", "b", "é"];
 
@@ -29,7 +29,7 @@ struct Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = proptest::sample::subsequence((0..KEYS.len()).collect::<Vec<_>>(), 1..=2);
-    let values = vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::OldPart(i128::MIN)];
+    let values = vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::Legacy(LegacyValue::Part(i128::MIN))];
     let value = proptest::option::weighted(0.7, proptest::sample::select(values));
     let ttl = proptest::option::of(prop_oneof![Just(Ttl::Unlimited), (1..100_u64).prop_map(Ttl::Millis)]);
     let step = (keys, value, ttl, any::<u32>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(

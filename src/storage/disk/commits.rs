@@ -8,8 +8,8 @@ use indexmap::IndexMap;
 use super::engine::CommitChanges;
 use super::generation::{FileRemover, KeyStore};
 use super::indexes::IndexChanges;
-use super::reclaim::Reclaimer;
 use super::state_transfer::StateBuilder;
+use super::value_file_gc::ValueFileGc;
 use super::value_files::{self, NewPointers};
 use super::{DiskOptions, elements, record};
 use crate::causality::{Ancestry, VersionVector};
@@ -19,8 +19,8 @@ use crate::storage::oplog::{Appender, OpLog};
 use crate::storage::{CommitBatch, StorageError};
 
 /// If trims are too slow to free value files, a commit reads so many bytes of them for each byte that it appends.
-const RECLAIMED_PER_BYTE: usize = 2;
-const RECLAIMED_PER_TRIM_BYTES: usize = 16 << 20;
+const GC_READ_PER_BYTE: usize = 2;
+const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 
 /// What a commit needs and changes. Its lock puts commits in order.
 pub(super) struct CommitState {
@@ -33,7 +33,7 @@ pub(super) struct CommitState {
     pub(super) floor: VersionVector,
     /// Whether a commit failed. What is on disk is then unknown, so nothing may follow.
     pub(super) failed: bool,
-    pub(super) reclaimer: Reclaimer,
+    pub(super) value_file_gc: ValueFileGc,
 }
 
 impl CommitState {
@@ -43,7 +43,7 @@ impl CommitState {
         checkpoint: &Checkpoint,
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
-        let Self { reclaimer, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
+        let Self { value_file_gc, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
         let (engine, appends) = (keys.engine(), &batch.appends);
         engine.compactor.wait_for_room()?;
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
@@ -55,8 +55,8 @@ impl CommitState {
             && engine.files.link(&durable);
         let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };
         // Readers don't see the changes before the next snapshot is published.
-        if reclaimer.is_behind() {
-            reclaimer.advance(engine, RECLAIMED_PER_BYTE * batch.bytes());
+        if value_file_gc.is_behind() {
+            value_file_gc.advance(engine, GC_READ_PER_BYTE * batch.bytes());
         }
         change(keys, batch, checkpoint, pointers)?;
         if engine.is_full() {
@@ -68,12 +68,12 @@ impl CommitState {
     }
 
     /// Does a part of the work that frees value files.
-    pub(super) fn reclaim(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
+    pub(super) fn free_value_files(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
         let engine = self.keys.engine();
         engine.compactor.wait_for_room()?;
-        self.reclaimer.plan(engine, log.start(), &self.checkpoint, remover);
+        self.value_file_gc.plan(engine, log.start(), &self.checkpoint, remover);
         if engine.has_room_to_flush() {
-            self.reclaimer.advance(engine, RECLAIMED_PER_TRIM_BYTES);
+            self.value_file_gc.advance(engine, GC_READ_PER_TRIM_BYTES);
         }
         if engine.is_full() {
             engine.seal_if_room(&self.checkpoint);
@@ -118,7 +118,7 @@ impl CommitState {
             return Err(error);
         }
         self.keys.generation.stays(false);
-        self.reclaimer = Reclaimer::default();
+        self.value_file_gc = ValueFileGc::default();
         (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
         Ok(installed)
     }

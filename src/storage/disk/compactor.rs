@@ -3,7 +3,7 @@
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
 //! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a
 //! compaction that the disk has no room for waits; commits then continue until there are too many tables. If many
-//! records are tombstones, which listings have to skip, all tables are compacted. The [`cleaner`] runs when nothing
+//! records are tombstones, which listings have to skip, all tables are compacted. [`table_gc`] runs when nothing
 //! else is to do.
 
 use std::collections::VecDeque;
@@ -17,11 +17,11 @@ use itertools::Itertools;
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree};
 
-use super::cleaner::{self, Cleaner, CleaningStep, DiskRoom, MAX_FULL_COMPACTION_BYTES};
 use super::directory;
 use super::engine::table_error;
 use super::read_versions::ReadVersions;
 use super::record::Section;
+use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
@@ -86,7 +86,7 @@ struct CompactorState {
     /// Whether a leveled compaction waits for disk space.
     awaits_space: bool,
     is_low_on_space: bool,
-    /// Whether the cleaner waits for the records in the write buffer.
+    /// Whether garbage collection waits for the records in the write buffer.
     wants_flush: bool,
     /// Names the list of tables after the last compaction or flush.
     tables_version: u64,
@@ -267,10 +267,10 @@ impl CompactorShared {
     }
 
     fn compact(&self) {
-        let mut cleaner = Cleaner::default();
+        let mut table_gc = TableGc::default();
         while self.wait_for_tables() {
             self.attempt("compact tables", || {
-                let compacted = self.step(&mut cleaner).map_err(|error| table_error(&self.tree, error));
+                let compacted = self.step(&mut table_gc).map_err(|error| table_error(&self.tree, error));
                 match self.damage.track_damage(compacted) {
                     Err(StorageError::Damaged { problem, .. }) => {
                         self.stop_compaction(&problem);
@@ -288,7 +288,7 @@ impl CompactorShared {
     }
 
     /// Runs the most urgent compaction, if there is one.
-    fn step(&self, cleaner: &mut Cleaner) -> lsm_tree::Result<()> {
+    fn step(&self, table_gc: &mut TableGc) -> lsm_tree::Result<()> {
         let Self { tree, versions, .. } = self;
         // By itself, the engine deletes replaced tables only at its next flush or compaction.
         tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
@@ -303,17 +303,17 @@ impl CompactorShared {
             return tree.compact(Arc::new(leveled), versions.oldest_needed());
         }
         let room = self.room();
-        let step = cleaner.plan(tree, &versions.buffers(), room)?;
-        self.lock().wants_flush = step == Some(CleaningStep::Flush);
+        let step = table_gc.plan(tree, &versions.buffers(), room)?;
+        self.lock().wants_flush = step == Some(GcStep::Flush);
         // The engine keeps the garbage that a reader of older tables may see.
-        let kept = if tree.version_free_list_len() == 0 { cleaner.usage.live() } else { cleaner.usage.all };
+        let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
-        if slows_listings || step == Some(CleaningStep::CompactAll) {
+        if slows_listings || step == Some(GcStep::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
             self.lock().kept_tombstones = tree.tombstone_count();
-        } else if let Some(CleaningStep::Rewrite(range)) = step {
+        } else if let Some(GcStep::Rewrite(range)) = step {
             let _level_0 = self.level_0.lock().unwrap_or_else(PoisonError::into_inner);
-            cleaner::rewrite(tree, &range, versions.oldest_needed())?;
+            table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }
         Ok(())
     }

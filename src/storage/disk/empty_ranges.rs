@@ -39,13 +39,13 @@ struct EmptyRange {
     end: Vec<u8>,
     /// The range is empty in all snapshots from this position on.
     since: u64,
-    keeps: Part,
+    keeps: KeptPart,
 }
 
 /// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
 /// Each of these then keeps only its outer part, so that many writes don't leave many ranges.
 #[derive(Clone, Copy, PartialEq)]
-enum Part {
+enum KeptPart {
     Lower,
     Upper,
     Both,
@@ -90,7 +90,7 @@ impl RangeState {
             let median = *ages.select_nth_unstable(MAX_RANGES / 2).1;
             self.ranges.retain(|_, range| range.since > median);
         }
-        self.ranges.insert(start, EmptyRange { end, since, keeps: Part::Both });
+        self.ranges.insert(start, EmptyRange { end, since, keeps: KeptPart::Both });
     }
 
     /// Takes a written key out of the range that has it.
@@ -98,11 +98,11 @@ impl RangeState {
         let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
         let Some((start, range)) = around.map(|(start, range)| (start.clone(), range.clone())) else { return };
         self.ranges.remove(&start);
-        if range.keeps != Part::Upper && *start < *key {
-            self.ranges.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: Part::Lower });
+        if range.keeps != KeptPart::Upper && *start < *key {
+            self.ranges.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: KeptPart::Lower });
         }
-        if range.keeps != Part::Lower && successor(key) < range.end {
-            self.ranges.insert(successor(key), EmptyRange { keeps: Part::Upper, ..range });
+        if range.keeps != KeptPart::Lower && successor(key) < range.end {
+            self.ranges.insert(successor(key), EmptyRange { keeps: KeptPart::Upper, ..range });
         }
     }
 

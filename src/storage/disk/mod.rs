@@ -14,7 +14,6 @@
 //! No other process may open the directory or change its files.
 
 mod census;
-mod cleaner;
 mod commits;
 mod compactor;
 mod directory;
@@ -28,7 +27,6 @@ mod hot_keys;
 mod indexes;
 mod out_of_line;
 mod read_versions;
-mod reclaim;
 mod record;
 mod recovery;
 mod replayed;
@@ -37,11 +35,13 @@ mod space;
 mod state_transfer;
 mod strays;
 mod survey;
+mod table_gc;
 mod table_runs;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod value_file_gc;
 mod value_files;
 mod write_buffer;
 
@@ -62,9 +62,9 @@ use self::commits::{CommitState, base};
 use self::directory::{BASE_FORMAT, LockedDirectory};
 use self::engine::Engine;
 use self::generation::{FileRemover, Generations, KeyStore};
-use self::reclaim::Reclaimer;
 use self::snapshot::DiskSnapshot;
 use self::state_transfer::SharedParts;
+use self::value_file_gc::ValueFileGc;
 use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files::{self, FileResult};
 use super::oplog;
@@ -179,7 +179,7 @@ impl DiskStorage {
             ancestry,
             floor,
             failed: false,
-            reclaimer: Reclaimer::default(),
+            value_file_gc: ValueFileGc::default(),
         });
         let path = path.to_owned();
         Ok((
@@ -345,7 +345,7 @@ impl Storage for DiskStorage {
 
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
-        commits.reclaim(&self.shared.log, &self.generations.remover)?;
+        commits.free_value_files(&self.shared.log, &self.generations.remover)?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
         if keys.engine().wants_flush() {
             keys.engine().seal_if_room(checkpoint);

@@ -2,7 +2,7 @@
 //! link to each such file, so the file outlives the trimming of the log.
 //!
 //! The store counts the bytes of each file that records point to, and saves the counts with each checkpoint. A count may
-//! be too high if a record was damaged, but never too low. [`reclaim`](super::reclaim) frees the files with low counts.
+//! be too high if a record was damaged, but never too low. [`value_file_gc`](super::value_file_gc) frees the files with low counts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -57,7 +57,7 @@ pub(super) struct FileUsage {
     pub(super) lowered: SeqNo,
     /// The length of the file, once it is known to be final.
     pub(super) length: Option<u64>,
-    /// Whether [`reclaim`](super::reclaim) has read the file as far as it can.
+    /// Whether [`value_file_gc`](super::value_file_gc) has read the file as far as it can.
     pub(super) is_searched: bool,
 }
 

@@ -1,6 +1,7 @@
 //! The rules of the source that no compiler checks: which module may import which, what only tests may use, and how
 //! long functions and files may be. The tests read the source as text, formatted by rustfmt.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +33,9 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("config", &["causality", "types", "security", "text", "observability"]),
     ("cli", &["backup", "security", "text"]),
 ];
+
+/// The layers of `types`. Each may import only earlier ones.
+const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
 
 /// Code that is allowed only in tests.
 const NOWHERE: &[&str] = &[".unwrap()", "todo!", "unimplemented!", "dbg!", "unsafe "];
@@ -169,6 +173,33 @@ fn wrong_imports(source: &Source) -> Vec<String> {
     wrong.map(|name| source.problem(0, &format!("{module} must not import {name}"))).collect()
 }
 
+/// A file of `types` names other layers by `crate::types::layer`, and leaves the forms of earlier releases to `legacy`.
+fn wrong_layers(source: &Source) -> Vec<String> {
+    let Ok(path) = source.path.strip_prefix("protocol/src/types") else { return Vec::new() };
+    if source.is_test || path == Path::new("mod.rs") {
+        return Vec::new();
+    }
+    let Some(own) = TYPE_LAYERS.iter().position(|layer| path.starts_with(layer)) else {
+        return vec![source.problem(0, "is in no layer")];
+    };
+    let code = source.code().join("\n").replace("crate::causality", "").replace("crate::types::", "crate::");
+    let wrong = imported(&code).into_iter().filter(|name| !TYPE_LAYERS[..=own].contains(&name.as_str()));
+    let mut problems: Vec<_> = wrong.map(|name| source.problem(0, &format!("must not import {name}"))).collect();
+    let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
+    problems.extend(lines_with(source, &[&"super::".repeat(depth)]));
+    if !path.iter().any(|part| part == "legacy") {
+        problems.extend(lines_with(source, &["LegacyValue::"]));
+    }
+    problems
+}
+
+/// The name of the struct, enum or trait that a line declares.
+fn type_name(line: &str) -> Option<&str> {
+    let (before, after) = ["struct ", "enum ", "trait "].into_iter().find_map(|word| line.split_once(word))?;
+    let is_declaration = before.trim().is_empty() || before.trim().starts_with("pub");
+    after.split(|c: char| !c.is_alphanumeric()).next().filter(|_| is_declaration)
+}
+
 /// The lines of code that contain one of `words` as a whole word.
 fn lines_with(source: &Source, words: &[&str]) -> Vec<String> {
     let mut problems = Vec::new();
@@ -235,6 +266,26 @@ fn imports_point_left_only() {
 }
 
 #[test]
+fn layers_of_types_import_only_earlier_ones() {
+    assert_none(sources().iter().flat_map(wrong_layers).collect());
+}
+
+#[test]
+fn no_two_types_share_a_name() {
+    let mut names = BTreeSet::new();
+    let mut problems = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test && source.module.is_some()) {
+        for name in source.code().into_iter().filter_map(type_name) {
+            if !names.insert(name.to_owned()) {
+                problems.push(source.problem(0, &format!("another type is called {name}")));
+            }
+        }
+    }
+    assert!(names.contains("Siblings"));
+    assert_none(problems);
+}
+
+#[test]
 fn no_todos_or_unexplained_panics() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
@@ -287,6 +338,10 @@ fn planted_breaches_are_found() {
     assert_eq!(imports("src/http/x.rs", "// crate::replication\nuse crate::node::NodeHandle;\nuse crate::http::y;"), 0);
     assert_eq!(imports("src/new/mod.rs", ""), 1);
     assert_eq!(imports("protocol/src/replica/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::storage::A;\n}"), 0);
+
+    let layers = |text: &str| wrong_layers(&source("protocol/src/types/view/x.rs", text)).len();
+    assert_eq!(layers("use crate::types::record::A;\nuse super::B;\nuse crate::causality::Dot;"), 0);
+    assert_eq!(layers("use crate::types::{write::A, B};\nuse super::super::C;\nLegacyValue::Clearing"), 4);
 
     let declaring = |path: &str| test_modules(&source(path, "#[cfg(test)]\npub(super) mod c;\nmod d;"));
     assert_eq!(declaring("src/storage/mod.rs"), [PathBuf::from("src/storage/c")]);

@@ -17,7 +17,7 @@ use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, Transf
 use crate::replica::{
     Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
 };
-use crate::types::{Address, Entry, Expiry, Map, Sibling, Siblings, Ttl, Value};
+use crate::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, Ttl, Value};
 
 pub(super) fn origin(node: u32, incarnation: u64) -> Origin {
     Origin::new(NodeId(node), Incarnation(incarnation))
@@ -321,7 +321,7 @@ pub(super) fn extended_op() -> Op {
     let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
     let entries = vec![
         Entry::new("b".into(), Some(Value::from_bytes(b"\xff")), vec![]),
-        touching(Entry::new("c".into(), Some(Value::OldPart(-2)), vec![dot(4, 5, 6)])),
+        touching(Entry::new("c".into(), Some(Value::Legacy(LegacyValue::Part(-2))), vec![dot(4, 5, 6)])),
         touching(Entry::new("t".into(), None, vec![])),
     ];
     let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
@@ -338,7 +338,7 @@ pub(super) fn extended_op() -> Op {
 
 pub(super) fn extended_siblings() -> Siblings {
     Siblings::new(vec![
-        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::OldPart(-2)),
+        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Legacy(LegacyValue::Part(-2))),
         Sibling { expiry: expiry(), ..Sibling::new(dot(4, 5, 6), Hlc(99), 2, Value::NotLoaded) },
     ])
 }
@@ -347,7 +347,7 @@ pub(super) fn map() -> Value {
     let mut map = Map::default();
     map.set(b"b", None, Hlc(99));
     map.set(b"a", Some(b"\xff"), Hlc(7));
-    Value::OldMap(map.into())
+    Value::Legacy(LegacyValue::Map(map.into()))
 }
 
 pub(super) fn identity_with_versions() -> StoredIdentity {

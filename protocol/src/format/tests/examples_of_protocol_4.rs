@@ -7,8 +7,8 @@ use crate::format::state_transfer::TransferChunk;
 use crate::replica::{Op, Publication};
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::{
-    Address, Cause, DataType, ElementEntry, End, Entry, Expiry, Message, Meta, Name, Part, RecordClass, RecordGroup,
-    Reset, Score, Sibling, Siblings, Ttl, Value,
+    Address, Cause, DataType, ElementEntry, End, Entry, Expiry, LegacyValue, Message, Meta, Name, Part, RecordClass,
+    RecordGroup, Reset, Score, Sibling, Siblings, Ttl, Value,
 };
 
 fn times() -> Meta {
@@ -34,7 +34,7 @@ pub(super) fn op_with_elements() -> Op {
         element(Name::new(Hash, b"f"), Some("v".into()), Some(times())),
         element(Name::new(Hash, b"gone"), None, None),
         element(Name::new(Set, &[b'm'; 257]), Some(Value::Member), Some(full_meta())),
-        element(Name::from_bytes(b"\x05clearing").unwrap(), Some(Value::Clearing), Some(times())),
+        element(Name::from_bytes(b"\x05clearing").unwrap(), Some(Value::Legacy(LegacyValue::Clearing)), Some(times())),
     ];
     let entry = |key: &str, value| Entry { meta: Some(times().into()), ..Entry::new(key.into(), Some(value), vec![]) };
     let expiry = Expiry::new(Hlc(99), WallMs(2_000), Ttl::Millis(500));
@@ -85,7 +85,7 @@ fn record(value: Value) -> Siblings {
 
 pub(super) fn head_with_tally() -> Siblings {
     let classes =
-        [RecordClass::Live(WallMs(1_000)), RecordClass::Dead(WallMs(9_000)), RecordClass::Clearing(WallMs(500))];
+        [RecordClass::Live(WallMs(1_000)), RecordClass::Dead(WallMs(9_000)), RecordClass::Legacy(WallMs(500))];
     let mut head = record(Value::Head(Set));
     head.tally = classes.map(|class| RecordGroup { kind: Set, class, count: 2 }).to_vec().into();
     head

@@ -18,8 +18,8 @@ use crate::replica::{
     TraceContext,
 };
 use crate::types::{
-    Address, Cause, CollectionType, DataType, ElementEntry, End, Entry, Expiry, Map, Message, Meta, Name, Part, Reset,
-    Score, Sibling, Siblings, Value,
+    Address, Cause, CollectionType, DataType, ElementEntry, End, Entry, Expiry, LegacyValue, Map, Message, Meta, Name,
+    Part, Reset, Score, Sibling, Siblings, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -50,7 +50,7 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
 
 fn any_value() -> impl Strategy<Value = Value> {
     let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
-    let counter = any::<i128>().prop_map(Value::OldPart);
+    let counter = any::<i128>().prop_map(|total| Value::Legacy(LegacyValue::Part(total)));
     prop_oneof![8 => any_text().prop_map(|text| Value::from(&*text)), 1 => bytes, 1 => counter, 1 => any_map(), 2 => any_new_form()]
 }
 
@@ -66,7 +66,7 @@ fn any_new_form() -> impl Strategy<Value = Value> {
     );
     let renewal =
         option::of(any_kind()).prop_map(|kind| Value::Renewal(kind.map_or(DataType::Counter, DataType::Collection)));
-    let others = proptest::sample::select(vec![Value::Member, Value::Tombstone, Value::Clearing]);
+    let others = proptest::sample::select(vec![Value::Member, Value::Tombstone, Value::Legacy(LegacyValue::Clearing)]);
     let score = any::<f64>().prop_filter_map("NaN", Score::new).prop_map(Value::Score);
     prop_oneof![part, score, any_kind().prop_map(Value::Head), renewal, others]
 }
@@ -115,7 +115,7 @@ fn any_map() -> impl Strategy<Value = Value> {
     vec((bytes(), option::of(bytes()), any::<u64>()), 0..4).prop_map(|fields| {
         let mut map = Map::default();
         fields.iter().for_each(|(name, value, stamp)| map.set(name, value.as_deref(), Hlc(*stamp)));
-        Value::OldMap(map.into())
+        Value::Legacy(LegacyValue::Map(map.into()))
     })
 }
 

@@ -158,7 +158,7 @@ impl IncomingState {
                     self.open = Some((address.key.clone(), merged));
                 }
                 (Some(name), Some((key, siblings))) if *key == address.key => {
-                    siblings.tally.add(name, &merged);
+                    siblings.tally.change(name.kind(), None, merged.class(name));
                     for (indexed, record) in score_index_changes(name, &none, &merged) {
                         emit(Address { key: key.clone(), element: Some(indexed) }, record)?;
                     }

@@ -7,7 +7,7 @@ use crate::http::common::encoding::decode_base64;
 use crate::http::common::options::HttpLimits;
 use crate::http::common::problem::{Kind, Problem, shown};
 use crate::http::common::ttl;
-use crate::types::{Add, Change, Key, Life, Ttl, Value};
+use crate::types::{Add, Change, ExpiryChange, Key, Ttl, Value};
 
 const FIELDS: &[&str] = &["values", "base64", "add", "touch", "ttl"];
 
@@ -24,7 +24,7 @@ pub(crate) fn changes(text: &str, limits: &HttpLimits) -> Result<Vec<(Key, Chang
     // The time to live may come after the keys.
     for (_, change) in &mut changes {
         match (change, ttl) {
-            (Change::Set(_, Life::For(own)) | Change::Touch(own), Some(ttl)) => *own = ttl,
+            (Change::Set(_, ExpiryChange::Set(own)) | Change::Touch(own), Some(ttl)) => *own = ttl,
             (Change::Add(add), _) => add.ttl = ttl,
             (Change::Touch(_), None) => return Err(missing("ttl", "'touch' needs seconds, or null for no expiry")),
             _ => {}

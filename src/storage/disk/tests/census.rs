@@ -7,7 +7,8 @@ use crate::causality::{Hlc, WallMs};
 use crate::replica::{Append, KeyUpdate, Op};
 use crate::types::key_name::database_of;
 use crate::types::{
-    CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, Map, Meta, Part, Sibling, Ttl, Value,
+    CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, LegacyValue, Map, Meta, Part, Sibling, Ttl,
+    Value,
 };
 
 const KEYS: [&str; 6] = ["a", "b", "db1/a", "db1/b", "db16/a", "z"];
@@ -20,7 +21,7 @@ fn shown(snapshot: &dyn Snapshot, now: WallMs) -> [(u64, u64); 2] {
     for (key, _) in snapshot.walk("", None).map(Result::unwrap) {
         if let Some(item) = keys.get(&key).unwrap() {
             let (all, expiring) = &mut counts[database_of(&key)];
-            (*all, *expiring) = (*all + 1, *expiring + u64::from(item.life.end(now).is_some()));
+            (*all, *expiring) = (*all + 1, *expiring + u64::from(item.expiry.end(now).is_some()));
         }
     }
     counts
@@ -40,8 +41,8 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     let (value, meta) = match random.u8(..8) {
         0 => (Some("7".into()), None),
         1 => (Some("v".repeat(Value::LARGE_BYTES).into()), None),
-        2 => (Some(Value::OldPart(1)), None),
-        3 => (Some(Value::OldMap(map.into())), None),
+        2 => (Some(Value::Legacy(LegacyValue::Part(1))), None),
+        3 => (Some(Value::Legacy(LegacyValue::Map(map.into()))), None),
         4 => (Some(Value::Part(Part { run: 1, total: 1, base: None, continues: None }.into())), meta),
         5 => (Some(Value::Head(CollectionType::Hash)), meta),
         _ => (None, None),

@@ -10,7 +10,7 @@ use crate::replica::{Append, Effect, Input, MonoMs, Now, Replica, ReplicaOptions
 use crate::storage::disk::engine::CommitChanges;
 use crate::storage::disk::indexes::removal_key;
 use crate::types::CollectionType::{List, Set, SortedSet};
-use crate::types::{ElementRecords, End, Keyspace, KeyspaceLimits, Life, Removal, Score, Ttl, Unreadable};
+use crate::types::{ElementRecords, End, ExpiryChange, Keyspace, KeyspaceLimits, Removal, Score, Ttl, Unreadable};
 
 const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
 const LIMITS: KeyspaceLimits =
@@ -142,13 +142,13 @@ fn elements_are_read_in_both_directions_through_restarts() {
 fn stale_record_in_the_index_of_removals_is_corrected() {
     let directory = OnDisk::new();
     let mut subject = WritingStore::open(&directory, 0);
-    subject.transact(|keys| keys.set("k", b"v", Life::For(Ttl::Millis(1))).unwrap());
+    subject.transact(|keys| keys.set("k", b"v", ExpiryChange::Set(Ttl::Millis(1))).unwrap());
     let due = subject.store.siblings("k").unwrap().summary().removal.unwrap();
     let early = Removal { at: WallMs(1), ..due };
     let records = vec![(removal_key(due, "k"), None), (removal_key(early, "k"), Some(b"k".to_vec()))];
     keys(&subject.store).engine().write(CommitChanges { records, ..CommitChanges::default() }).unwrap();
     for expected in [&[][..], &["k".into()]] {
-        subject.transact(|keys| keys.set("other", b"v", Life::UNLIMITED).unwrap());
+        subject.transact(|keys| keys.set("other", b"v", ExpiryChange::UNLIMITED).unwrap());
         assert_eq!(subject.store.snapshot().unwrap().removals(due, 9).unwrap(), expected);
     }
 }

@@ -4,7 +4,7 @@
 use super::*;
 use crate::causality::{Hlc, Origin};
 use crate::format;
-use crate::types::{Sibling, Value};
+use crate::types::{LegacyValue, Sibling, Value};
 
 fn conflict(store: &DiskStorage) -> Vec<String> {
     let siblings = store.snapshot().unwrap().siblings("conflict").unwrap();
@@ -30,7 +30,7 @@ fn a_directory_keeps_format_4_until_its_first_extended_op() {
         assert_eq!((stored_format(&directory), store.versions()), (4, StoredVersions::default()));
 
         let mut append = log.append(&store, own.dot(2), &[("counter", Some("1"))]);
-        Arc::make_mut(&mut append.op).entries[0].value = Some(Value::OldPart(1));
+        Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(1)));
         store.commit(&[append].into(), &log.checkpoint).unwrap();
         let peers = BTreeMap::from([("http://peer".to_owned(), 3)]);
         store.store_peer_versions(peers.clone()).unwrap();

@@ -2,7 +2,7 @@
 
 use super::repair::flip_in_files;
 use super::*;
-use crate::types::{MinProtocol, Value};
+use crate::types::{LegacyValue, MinProtocol, Value};
 
 const VALUE_BYTES: usize = 64 << 10;
 
@@ -125,7 +125,7 @@ fn value_pointers_allow_downgrade_and_are_not_extended() {
     let mut new = LargeStore::with_keys(1).copied();
     assert_eq!((stored_format(&new.directory), new.store.versions().held), (7, MinProtocol::V1));
     let mut append = new.log.append(&new.store, origin(5, 5).dot(1), &[("counter", Some("1"))]);
-    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::OldPart(1));
+    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(1)));
     new.store.commit(&[append].into(), &new.log.checkpoint).unwrap();
     assert_eq!(new.copied().store.versions().held, MinProtocol::V3);
 }

@@ -6,7 +6,7 @@ use causeway_checker::data_types::{
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
-use causeway_protocol::types::{Add, Change, Key, Life, Value};
+use causeway_protocol::types::{Add, Change, ExpiryChange, Key, Value};
 
 use super::member::SimulatedMember;
 use super::ports;
@@ -39,7 +39,7 @@ impl SmallCluster {
                 self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])?
             }
             KeyCall::Put { key, value, ttl, has_context } => {
-                let change = Change::Set(Value::from_bytes(&ports::bytes(value)), Life::For(ports::ttl(ttl)));
+                let change = Change::Set(Value::from_bytes(&ports::bytes(value)), ExpiryChange::Set(ports::ttl(ttl)));
                 self.on_http(node, key, change, has_context, |context| KeyRequest::Put { value, ttl, context })
             }
             KeyCall::Delete { key, has_context } => {

@@ -20,7 +20,7 @@ use causeway_checker::data_types::{Datum, FOREVER, KeyOracle, Millis, OpMask, Re
 use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::replica::{Effect, Op, Seed};
-use causeway_protocol::types::{Key, KeyStates, Value};
+use causeway_protocol::types::{Key, KeyStates, LegacyValue, Value};
 use member::SimulatedMember;
 use scenario::{KeyCall, Layout, Move, TypesScenario};
 
@@ -218,8 +218,9 @@ impl SmallCluster {
             let (volume, name) = (&self.nodes[last].volume, &self.keys[key]);
             let values = ports::read(volume, name, 0).http;
             // If concurrent removals took all fields of an old map, it stays until the next write or delete of its key.
-            let has_old_map =
-                volume.siblings(name).is_ok_and(|all| all.iter().any(|it| matches!(it.value, Value::OldMap(_))));
+            let has_old_map = volume
+                .siblings(name)
+                .is_ok_and(|all| all.iter().any(|it| matches!(it.value, Value::Legacy(LegacyValue::Map(_)))));
             let has_hash = values.iter().any(|it| matches!(it.datum, Datum::Collection { kind: ValueKind::Hash, .. }));
             if values.iter().any(|value| value.end == FOREVER) || (has_old_map && !has_hash) {
                 self.request(last, &KeyCall::Commands(vec![(key, RedisCommand::Del)]))?;

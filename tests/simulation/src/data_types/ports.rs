@@ -5,8 +5,8 @@ use causeway_checker::data_types::{
 };
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{
-    CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, Name, NameRange, Score,
-    ShownValue, Ttl, whole_number,
+    CollectionType, Element, ExpiryChange, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Name, NameRange,
+    Score, ShownValue, Ttl, whole_number,
 };
 
 use super::ordered;
@@ -122,7 +122,7 @@ fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, Ke
         Some(kind) => collection(kind, keys.len(key, kind)?, keys.elements(key, kind, &NameRange::of(kind))?.flatten()),
         None => Datum::Plain(string(&item.value)),
     };
-    Ok(Some(ValueReading { datum, end: item.life.end(keys.now()).map_or(FOREVER, |end| end.0) }))
+    Ok(Some(ValueReading { datum, end: item.expiry.end(keys.now()).map_or(FOREVER, |end| end.0) }))
 }
 
 /// Describes what a key shows before any end, and its records.
@@ -161,7 +161,11 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
             let old = keys.get(key)?;
             let writes = old.is_none() || !only_if_absent;
             if writes {
-                keys.set(key, &bytes(value), given.map_or(Life::kept(old.as_ref()), |ms| Life::For(ttl(ms))))?;
+                keys.set(
+                    key,
+                    &bytes(value),
+                    given.map_or(ExpiryChange::kept(old.as_ref()), |ms| ExpiryChange::Set(ttl(ms))),
+                )?;
             }
             RedisReply::Flag(writes)
         }
@@ -219,6 +223,6 @@ fn raise(
 }
 
 fn renew(keys: &mut Keyspace<'_>, key: &str, ttl: Ttl) -> Result<RedisReply, KeyspaceError> {
-    let item = keys.get(key)?.filter(|item| ttl != Ttl::Unlimited || item.life.end(keys.now()).is_some());
+    let item = keys.get(key)?.filter(|item| ttl != Ttl::Unlimited || item.expiry.end(keys.now()).is_some());
     Ok(RedisReply::Flag(item.map(|_| keys.renew(key, ttl)).transpose()?.is_some()))
 }

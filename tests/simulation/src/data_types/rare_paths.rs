@@ -2,7 +2,7 @@
 
 use causeway_protocol::replica::{Append, Op};
 use causeway_protocol::types::{
-    Cause, CollectionType, ElementEntry, KeyStates, Name, NameRange, Siblings, Value, score_index_changes,
+    Cause, CollectionType, ElementEntry, KeyStates, LegacyValue, Name, NameRange, Siblings, Value, score_index_changes,
 };
 
 use crate::coverage::Coverage;
@@ -25,15 +25,16 @@ pub(super) fn count_last_op(coverage: &mut Coverage, staged: &[Append]) {
                 Value::Part(part) if part.continues.is_some() => coverage.count("part on a plain number"),
                 Value::Renewal(_) => coverage.count("renewal of a counter or collection"),
                 Value::Tombstone => coverage.count("tombstone"),
-                Value::Clearing => coverage.count("clearing"),
+                Value::Legacy(LegacyValue::Clearing) => coverage.count("clearing"),
                 _ => {}
             }
         }
         let is_new = entry.meta.is_some();
         let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());
         for sibling in kept.filter(|_| is_new) {
-            coverage.count_if(matches!(sibling.value, Value::OldMap(_)), "elements over an old map");
-            coverage.count_if(matches!(sibling.value, Value::OldPart(_)), "new part beside an old one");
+            coverage.count_if(matches!(sibling.value, Value::Legacy(LegacyValue::Map(_))), "elements over an old map");
+            coverage
+                .count_if(matches!(sibling.value, Value::Legacy(LegacyValue::Part(_))), "new part beside an old one");
         }
     }
 }
@@ -63,7 +64,7 @@ pub(super) fn count_scores(coverage: &mut Coverage, records: &dyn KeyStates, key
         coverage.count_if(parts > 1, "score with parts of several origins");
         coverage.count_if(parts > 0 && has_resets, "score with a reset");
         coverage.count_if(lives > 1, "member indexed for several lives");
-        coverage.count_if(name.is_clearing(), "sorted set beside a clearing");
+        coverage.count_if(name.is_legacy(), "sorted set beside a clearing");
     }
     // An address in the index has a tag, the score, and the beginning of the name.
     let index = records.elements(key, &NameRange::in_order(CollectionType::SortedSet)).flatten();

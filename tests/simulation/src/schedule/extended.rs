@@ -1,7 +1,7 @@
 //! Extended schedules: clients use bytes, times to live, touches, counters and transactions, clocks are wrong, and much
 //! time passes.
 
-use causeway_protocol::types::{Add, Change, Life, Ttl, Value};
+use causeway_protocol::types::{Add, Change, ExpiryChange, Ttl, Value};
 use fastrand::Rng;
 
 use super::{Action, ClientCall, Command, Fault, SECOND, Schedule, Step, pick, push};
@@ -90,7 +90,10 @@ fn change(rng: &mut Rng, usage: Usage, scale_ms: u64) -> Change {
         (_, 1 | 2) | (Usage::Session, 3..7) => Change::Touch(ttl),
         (Usage::Session, _) | (Usage::Mixed, 3..6) => {
             let prefix: &[u8] = if rng.bool() { b"\xff\0" } else { b"" };
-            Change::Set(Value::from_bytes(&[prefix, rng.u32(..).to_string().as_bytes()].concat()), Life::For(ttl))
+            Change::Set(
+                Value::from_bytes(&[prefix, rng.u32(..).to_string().as_bytes()].concat()),
+                ExpiryChange::Set(ttl),
+            )
         }
         (Usage::RateLimit | Usage::Mixed, _) => Change::Add(Add::new(amount, (rng.u8(0..3) == 0).then_some(ttl))),
     }

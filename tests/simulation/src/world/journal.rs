@@ -3,7 +3,9 @@
 use causeway_checker::values::journal::{self, Clock, Content, FOREVER, Fact, Observation, Results, Visible};
 use causeway_protocol::causality::{VersionVector, WallMs};
 use causeway_protocol::replica::{AcceptedWrite, Checkpoint, Effect, KeyStates, Op, Replaces, Write, WriteError};
-use causeway_protocol::types::{Add, Change, Entry, Expiry, Life, ShownValue, Sibling, Ttl, Value};
+use causeway_protocol::types::{
+    Add, Change, Entry, Expiry, ExpiryChange, LegacyValue, ShownValue, Sibling, Ttl, Value,
+};
 
 use super::World;
 use super::expiry::SETTLED_ERROR_MS;
@@ -96,9 +98,9 @@ impl World {
 /// Converts a request. Of the op's entries, the checker learns only which siblings a removal names.
 fn accepted(write: &Write, op: &Op) -> journal::Write {
     let millis = |ttl: Ttl| if let Ttl::Millis(ms) = ttl { ms } else { FOREVER };
-    let life = |life: Life| match life {
-        Life::For(ttl) => journal::Life::For(millis(ttl)),
-        Life::Until(kept) => journal::Life::Until(expiry(kept)),
+    let life = |life: ExpiryChange| match life {
+        ExpiryChange::Set(ttl) => journal::Life::For(millis(ttl)),
+        ExpiryChange::Keep(kept) => journal::Life::Until(expiry(kept)),
     };
     let changes = write.entries.iter().map(|(key, change)| {
         let change = match change {
@@ -136,7 +138,11 @@ fn expiry(expiry: Expiry) -> Option<journal::Expiry> {
 }
 
 fn content(value: &Value) -> Content {
-    if let Value::OldPart(part) = value { Content::Counter(*part) } else { Content::Bytes(value.bytes().into_owned()) }
+    if let Value::Legacy(LegacyValue::Part(part)) = value {
+        Content::Counter(*part)
+    } else {
+        Content::Bytes(value.bytes().into_owned())
+    }
 }
 
 fn shown_content(value: &ShownValue) -> Content {

@@ -3,7 +3,7 @@
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Append, CLOCK_AGREEMENT_MS, KeyStates, Op};
-use causeway_protocol::types::{Sibling, Siblings, Value};
+use causeway_protocol::types::{LegacyValue, Sibling, Siblings, Value};
 
 use super::World;
 use crate::machine::Machine;
@@ -95,5 +95,5 @@ impl World {
 }
 
 fn old_part(sibling: &Sibling) -> Option<i128> {
-    if let Value::OldPart(part) = sibling.value { Some(part) } else { None }
+    if let Value::Legacy(LegacyValue::Part(part)) = sibling.value { Some(part) } else { None }
 }

@@ -2,7 +2,7 @@
 
 use causeway_checker::values::journal::MessageId;
 use causeway_protocol::replica::Write;
-use causeway_protocol::types::{Change, Keyspace, KeyspaceError, KeyspaceLimits, Life, ShownValue};
+use causeway_protocol::types::{Change, ExpiryChange, Keyspace, KeyspaceError, KeyspaceLimits, ShownValue};
 
 use super::World;
 use super::messages::message;
@@ -29,7 +29,9 @@ impl World {
         for (_, change) in &changes {
             match change {
                 Change::Restart(..) => coverage.count("transaction began a counter anew"),
-                Change::Set(_, Life::Until(kept)) => coverage.count_if(kept.is_set(), "transaction kept an expiry"),
+                Change::Set(_, ExpiryChange::Keep(kept)) => {
+                    coverage.count_if(kept.is_set(), "transaction kept an expiry")
+                }
                 Change::Add(_) => coverage.count("transaction added"),
                 Change::Touch(_) => coverage.count("transaction renewed"),
                 Change::Set(..) | Change::Delete | Change::Elements(..) | Change::RemoveExpired(_) => {}
@@ -47,8 +49,8 @@ fn execute(
 ) -> Result<(), KeyspaceError> {
     let old = keys.string(key)?;
     match command {
-        Command::Set(bytes, ttl) => keys.set(key, bytes, Life::For(*ttl)),
-        Command::SetKeepingTtl(bytes) => keys.set(key, bytes, Life::kept(old.as_ref())),
+        Command::Set(bytes, ttl) => keys.set(key, bytes, ExpiryChange::Set(*ttl)),
+        Command::SetKeepingTtl(bytes) => keys.set(key, bytes, ExpiryChange::kept(old.as_ref())),
         Command::Delete => keys.delete(key).map(drop),
         Command::Expire(ttl) => keys.renew(key, *ttl),
         Command::Publish => {

@@ -12,7 +12,7 @@ use causeway_protocol::causality::{
     Ancestry, CausalContext, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs,
 };
 use causeway_protocol::replica::Op;
-use causeway_protocol::types::{Entry, Expiry, Sibling, Siblings, Ttl, Value};
+use causeway_protocol::types::{Entry, Expiry, LegacyValue, Sibling, Siblings, Ttl, Value};
 
 use crate::{Change, Rules, Variant};
 
@@ -151,9 +151,11 @@ impl VolumeContents {
             _ => part.dot.origin == origin,
         };
         let own = || self.keys[key].iter().filter(is_own);
-        let sum =
-            amount(id) + own().map(|part| if let Value::OldPart(sum) = part.value { sum } else { 0 }).sum::<i128>();
-        Entry::new(KEYS[key].into(), Some(Value::OldPart(sum)), own().map(|part| part.dot).collect())
+        let sum = amount(id)
+            + own()
+                .map(|part| if let Value::Legacy(LegacyValue::Part(sum)) = part.value { sum } else { 0 })
+                .sum::<i128>();
+        Entry::new(KEYS[key].into(), Some(Value::Legacy(LegacyValue::Part(sum))), own().map(|part| part.dot).collect())
     }
 
     /// Applies an op that has all its dependencies.

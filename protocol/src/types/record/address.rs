@@ -1,0 +1,237 @@
+//! Addresses of records. A key has one record, and one more for each element of a collection.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::data_type::CollectionType;
+use super::score::Score;
+
+/// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
+/// other kinds of records put before a key.
+pub const MAX_KEY_BYTES: usize = u16::MAX as usize - 1;
+
+/// A key: 1 to [`MAX_KEY_BYTES`] bytes of UTF-8.
+pub type Key = Arc<str>;
+
+/// The address of an element within its key: a byte for the type, then the element's name. Cheap to clone.
+///
+/// The [legacy records](super::legacy) of a type have the next byte, so that a walk meets them after its elements. The
+/// [score index](crate::types::score_index_changes) comes last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(Arc<[u8]>);
+
+fn tag(kind: CollectionType) -> u8 {
+    2 * kind as u8
+}
+
+/// The first byte of the addresses in the score index. No [range of records](NameRange::all) has them.
+const BY_SCORE: u8 = 0x80;
+
+impl Name {
+    /// A longer name is cut to this length in its address, and followed by its hash.
+    pub const SHORT_BYTES: usize = 256;
+
+    pub fn new(kind: CollectionType, name: &[u8]) -> Self {
+        let (short, rest) = name.split_at(name.len().min(Name::SHORT_BYTES));
+        let hash = if rest.is_empty() { &[][..] } else { &xxh3_128(name).to_be_bytes() };
+        Self([tag(kind)].into_iter().chain(short.iter().copied()).chain(hash.iter().copied()).collect())
+    }
+
+    pub(super) fn legacy(kind: CollectionType, name: &[u8]) -> Self {
+        Self([&[tag(kind) + 1][..], name].concat().into())
+    }
+
+    /// Returns the address that this member of a sorted set has in the score index.
+    pub(crate) fn by_score(&self, score: Score) -> Self {
+        Self([&[BY_SCORE][..], &score.to_bytes(), &self.0[1..]].concat().into())
+    }
+
+    /// Returns the score and the member of an address in the score index.
+    pub(crate) fn score_and_member(&self) -> Option<(Score, Self)> {
+        let (score, member) = self.0.strip_prefix(&[BY_SCORE])?.split_at_checked(Score::BYTES)?;
+        let member = [tag(CollectionType::SortedSet)].into_iter().chain(member.iter().copied()).collect();
+        Some((Score::from_bytes(score)?, Self(member)))
+    }
+
+    pub fn is_by_score(&self) -> bool {
+        self.0[0] == BY_SCORE
+    }
+
+    /// Returns `None` unless the bytes are [those of a name](Self::as_bytes).
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (tag, name) = match bytes.split_first()? {
+            (&BY_SCORE, rest) => {
+                let (score, member) = rest.split_at_checked(Score::BYTES)?;
+                Score::from_bytes(score).map(|_| (tag(CollectionType::SortedSet), member))?
+            }
+            (tag, name) => (*tag, name),
+        };
+        let has_valid_length = name.len() <= Name::SHORT_BYTES || name.len() == Name::SHORT_BYTES + size_of::<u128>();
+        CollectionType::of_number(tag / 2).filter(|_| has_valid_length).map(|_| Self(bytes.into()))
+    }
+
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub fn kind(&self) -> CollectionType {
+        let tag = if self.is_by_score() { tag(CollectionType::SortedSet) } else { self.0[0] };
+        CollectionType::of_number(tag / 2).expect("a name has a valid type")
+    }
+
+    /// Whether this is the address of a [legacy record](super::legacy), which is no element.
+    pub fn is_legacy(&self) -> bool {
+        self.0[0] % 2 == 1
+    }
+
+    /// Returns the element's name, unless it is too long for the address.
+    pub fn short(&self) -> Option<&[u8]> {
+        Some(&self.0[1..]).filter(|name| name.len() <= Name::SHORT_BYTES)
+    }
+}
+
+/// An end of a list, or of a sorted set. The first member has the lowest score.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    First,
+    Last,
+}
+
+/// Consecutive elements of a key, and the direction in which to read them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameRange {
+    pub start: Bound<Name>,
+    pub end: Bound<Name>,
+    /// Whether the read begins at the end.
+    pub is_reverse: bool,
+}
+
+impl NameRange {
+    /// All records of a key's elements, of any type.
+    pub fn all() -> Self {
+        Self { start: Bound::Unbounded, end: Bound::Excluded(Name([BY_SCORE].into())), is_reverse: false }
+    }
+
+    /// The elements of a type, by name.
+    pub fn of(kind: CollectionType) -> Self {
+        Self::of_tag(tag(kind))
+    }
+
+    /// The elements of a type in the order that clients see: a sorted set by score, others by name.
+    pub fn in_order(kind: CollectionType) -> Self {
+        Self::of_tag(if kind == CollectionType::SortedSet { BY_SCORE } else { tag(kind) })
+    }
+
+    fn of_tag(tag: u8) -> Self {
+        let start = Name([tag].into());
+        let end = Name([tag + 1].into());
+        Self { start: Bound::Included(start), end: Bound::Excluded(end), is_reverse: false }
+    }
+
+    fn tag(&self) -> Option<u8> {
+        if let Bound::Included(start) | Bound::Excluded(start) = &self.start { Some(start.0[0]) } else { None }
+    }
+
+    pub(crate) fn is_by_score(&self) -> bool {
+        self.tag() == Some(BY_SCORE)
+    }
+
+    /// Whether the range is a part of a list or of a score index.
+    pub fn is_ordered(&self) -> bool {
+        self.is_by_score() || self.tag() == Some(tag(CollectionType::List))
+    }
+
+    /// Whether the range is a whole list or a whole score index, so that a read begins at one of its ends.
+    pub(crate) fn is_from_an_end(&self) -> bool {
+        let is_tag = |name: &Name| name.0.len() == 1;
+        let bounds = (&self.start, &self.end);
+        self.is_ordered()
+            && matches!(bounds, (Bound::Included(from), Bound::Excluded(to)) if is_tag(from) && is_tag(to))
+    }
+
+    /// Returns the part of a whole range whose names begin with `start` or later, and before `end`. The second result is
+    /// `false` if a bound is too long for an address. Then the range also has the neighbours that share its beginning.
+    pub(crate) fn between(self, start: &[u8], end: Option<&[u8]>) -> (Self, bool) {
+        let tag = self.tag().unwrap_or(0);
+        let short = Name::SHORT_BYTES + usize::from(self.is_by_score()) * Score::BYTES;
+        let name =
+            |bytes: &[u8], more: &[u8]| Name([&[tag][..], &bytes[..bytes.len().min(short)], more].concat().into());
+        let after_hashes = [u8::MAX; size_of::<u128>() + 1];
+        let bound = |end: &[u8]| Bound::Excluded(name(end, if end.len() > short { &after_hashes } else { &[] }));
+        let range = Self { start: Bound::Included(name(start, &[])), end: end.map_or(self.end, bound), ..self };
+        (range, start.len().max(end.map_or(0, <[u8]>::len)) <= short)
+    }
+
+    /// Returns the range for a read that begins at this end.
+    pub fn read_from(self, end: End) -> Self {
+        Self { is_reverse: end == End::Last, ..self }
+    }
+
+    /// Whether a read of the range meets one name before another.
+    pub(crate) fn is_before(&self, name: &Name, other: &Name) -> bool {
+        if self.is_reverse { name > other } else { name < other }
+    }
+
+    /// Returns the elements whose names begin with `prefix`. Of a long prefix, only the start counts.
+    pub fn with_prefix(kind: CollectionType, prefix: &[u8]) -> Self {
+        let start = Name::new(kind, &prefix[..prefix.len().min(Name::SHORT_BYTES)]);
+        // The first byte is never the greatest.
+        let last = start.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
+        let mut end = start.0[..=last].to_vec();
+        end[last] += 1;
+        Self { start: Bound::Included(start), end: Bound::Excluded(Name(end.into())), is_reverse: false }
+    }
+
+    pub fn reversed(self) -> Self {
+        Self { is_reverse: !self.is_reverse, ..self }
+    }
+
+    /// Returns the rest of the range for a read that has passed `name`, which must be in the range.
+    pub fn after(self, name: Name) -> Self {
+        match self.is_reverse {
+            false => Self { start: Bound::Excluded(name), ..self },
+            true => Self { end: Bound::Excluded(name), ..self },
+        }
+    }
+
+    pub fn contains(&self, name: &Name) -> bool {
+        (self.start.as_ref(), self.end.as_ref()).contains(name)
+    }
+
+    /// Iterates over the entries of a map that are in the range, in its direction.
+    pub fn select<'a, V>(&self, map: &'a BTreeMap<Name, V>) -> impl Iterator<Item = (&'a Name, &'a V)> + use<'a, V> {
+        let is_empty = match (&self.start, &self.end) {
+            (Bound::Included(start), Bound::Included(end)) => start > end,
+            (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => {
+                start >= end
+            }
+            _ => false,
+        };
+        let mut found = if is_empty { Default::default() } else { map.range((self.start.as_ref(), self.end.as_ref())) };
+        let is_reverse = self.is_reverse;
+        std::iter::from_fn(move || if is_reverse { found.next_back() } else { found.next() })
+    }
+}
+
+/// The address of any record. In their order, each key is followed by its elements.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    pub key: Key,
+    /// `None` for the key's own record.
+    pub element: Option<Name>,
+}
+
+impl From<Key> for Address {
+    fn from(key: Key) -> Self {
+        Self { key, element: None }
+    }
+}
+
+impl From<&str> for Address {
+    fn from(key: &str) -> Self {
+        Key::from(key).into()
+    }
+}

@@ -1,0 +1,53 @@
+//! The list of data types, and the versions of the protocol that carry them.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataType {
+    String,
+    Counter,
+    Collection(CollectionType),
+}
+
+/// Formats store the numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CollectionType {
+    Hash = 1,
+    Set = 2,
+    SortedSet = 3,
+    List = 4,
+}
+
+impl CollectionType {
+    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+
+    /// Returns the name by which Redis knows the type.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Hash => "hash",
+            Self::Set => "set",
+            Self::SortedSet => "zset",
+            Self::List => "list",
+        }
+    }
+
+    /// Whether the elements have an order that clients see, and so two ends.
+    pub fn is_ordered(self) -> bool {
+        matches!(self, Self::SortedSet | Self::List)
+    }
+
+    pub(crate) fn of_number(number: u8) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| *kind as u8 == number)
+    }
+}
+
+/// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
+/// can read all that needs no newer one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MinProtocol {
+    /// Text that never expires.
+    #[default]
+    V1 = 1,
+    /// Other bytes, expiries, and the [old forms](super::legacy) of counters and hashes.
+    V3 = 3,
+    /// Counters with resets, and collections.
+    V4 = 4,
+}

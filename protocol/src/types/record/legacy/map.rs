@@ -1,0 +1,133 @@
+//! Old maps: a whole hash in one sibling.
+//!
+//! Concurrent writes leave siblings, which readers merge field by field: the newer stamp wins, then the greater bytes. A
+//! deleted field leaves a *mark*, so that it wins against older copies in other siblings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::causality::{Hlc, WallMs};
+use crate::types::record::address::{Name, NameRange};
+use crate::types::record::data_type::CollectionType;
+use crate::types::record::string::write_msgpack;
+
+/// How long marks are kept.
+pub const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// What a field takes besides its name and value: in a record, and how much more in memory.
+const FIELD_BYTES: usize = 16;
+const FIELD_MEMORY_BYTES: usize = 96;
+/// The memory of the first node of a tree.
+const ROOT_MEMORY_BYTES: usize = 512;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Map {
+    fields: BTreeMap<Arc<[u8]>, Field>,
+    marks: usize,
+    bytes: usize,
+}
+
+/// Of two versions of a field, the greater wins, so the order of the members matters.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Field {
+    pub stamp: Hlc,
+    /// `None` for a mark.
+    pub value: Option<Arc<[u8]>>,
+}
+
+impl Map {
+    /// Returns the number of fields, without marks.
+    pub fn len(&self) -> usize {
+        self.fields.len() - self.marks
+    }
+
+    /// Whether the map has only marks. Clients then see no value.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(crate) fn field(&self, name: &[u8]) -> Option<&Field> {
+        self.fields.get(name)
+    }
+
+    /// Returns the addresses and names of the fields and marks in a range, in its order.
+    pub(crate) fn names_in(&self, range: &NameRange) -> Vec<(Name, Arc<[u8]>)> {
+        let all = self.fields.keys().map(|name| (Name::new(CollectionType::Hash, name), name.clone()));
+        let mut found: Vec<_> = all.filter(|(address, _)| range.contains(address)).collect();
+        found.sort();
+        if range.is_reverse {
+            found.reverse();
+        }
+        found
+    }
+
+    /// Iterates over names and values, in the order of the names.
+    fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &Arc<[u8]>)> {
+        self.fields.iter().filter_map(|(name, field)| Some((name, field.value.as_ref()?)))
+    }
+
+    /// Iterates over fields and marks, in the order of the names.
+    pub(crate) fn stored(&self) -> impl ExactSizeIterator<Item = (&Arc<[u8]>, &Field)> {
+        self.fields.iter()
+    }
+
+    /// Returns about how many bytes the fields and marks take in a record.
+    pub fn stored_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        ROOT_MEMORY_BYTES + self.bytes + self.fields.len() * FIELD_MEMORY_BYTES
+    }
+
+    /// Writes a field, or marks it as deleted. The write wins against the present version, even if the clock of that
+    /// one's writer was ahead.
+    pub fn set(&mut self, name: &[u8], value: Option<&[u8]>, clock: Hlc) {
+        let stamp = self.fields.get(name).map_or(clock, |old| clock.max(Hlc(old.stamp.0.saturating_add(1))));
+        self.insert(name.into(), Field { stamp, value: value.map(Into::into) });
+    }
+
+    /// Drops the marks that are older than [`MARK_TTL_MS`].
+    pub(crate) fn drop_old_marks(&mut self, now: WallMs) {
+        let is_old = |field: &Field| field.value.is_none() && field.stamp.wall().0 + MARK_TTL_MS <= now.0;
+        for (name, _) in self.fields.extract_if(.., |_, field| is_old(field)) {
+            self.marks -= 1;
+            self.bytes -= FIELD_BYTES + name.len();
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (name, field) in &other.fields {
+            if self.fields.get(name).is_none_or(|own| own < field) {
+                self.insert(name.clone(), field.clone());
+            }
+        }
+    }
+
+    pub(crate) fn insert(&mut self, name: Arc<[u8]>, field: Field) {
+        let name_bytes = name.len();
+        let bytes = |field: &Field| FIELD_BYTES + name_bytes + field.value.as_ref().map_or(0, |value| value.len());
+        self.bytes += bytes(&field);
+        self.marks += usize::from(field.value.is_none());
+        if let Some(old) = self.fields.insert(name, field) {
+            self.bytes -= bytes(&old);
+            self.marks -= usize::from(old.value.is_none());
+        }
+    }
+
+    /// Passes on what the fields' bytes don't show: the stamps and the marks.
+    pub(crate) fn fingerprint_stamps(&self, field: &mut impl FnMut(&[u8])) {
+        for (name, stored) in &self.fields {
+            field(name);
+            field(&stored.stamp.0.to_be_bytes());
+        }
+    }
+
+    /// Encodes the fields as a MessagePack map.
+    pub(crate) fn to_msgpack(&self) -> Vec<u8> {
+        let mut to = rmp::encode::ByteBuf::with_capacity(self.bytes);
+        let Ok(_) = rmp::encode::write_map_len(&mut to, self.len() as u32);
+        self.iter().flat_map(|(name, value)| [name, value]).for_each(|bytes| write_msgpack(&mut to, bytes));
+        to.into_vec()
+    }
+}

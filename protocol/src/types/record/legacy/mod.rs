@@ -1,0 +1,73 @@
+//! The values that a node writes only while a peer runs an earlier release.
+//!
+//! They are never converted: if two nodes did that at once, increments would count twice and deleted fields would return.
+
+mod map;
+
+use std::sync::Arc;
+
+pub use map::{Field, MARK_TTL_MS, Map};
+
+use super::address::Name;
+use super::data_type::{CollectionType, DataType, MinProtocol};
+use crate::causality::{Hlc, WallMs};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LegacyValue {
+    /// Release 0.2.0: what one origin added to a counter. It has no run, so no reset undoes it.
+    Part(i128),
+    /// Release 0.2.0: a whole hash.
+    Map(Arc<Map>),
+    /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can remove them.
+    Clearing,
+}
+
+impl LegacyValue {
+    /// Each clearing has a record of its own, so that the removal of one can't end another.
+    pub(crate) fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
+        Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
+    }
+
+    pub(super) fn data_type(&self) -> Option<DataType> {
+        match self {
+            Self::Part(_) => Some(DataType::Counter),
+            Self::Map(_) => Some(DataType::Collection(CollectionType::Hash)),
+            Self::Clearing => None,
+        }
+    }
+
+    pub(super) fn min_protocol(&self) -> MinProtocol {
+        match self {
+            Self::Part(_) | Self::Map(_) => MinProtocol::V3,
+            Self::Clearing => MinProtocol::V4,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        match self {
+            Self::Part(total) => total.to_string().into_bytes(),
+            Self::Map(map) => map.to_msgpack(),
+            Self::Clearing => b"clearing".into(),
+        }
+    }
+
+    /// Passes on what the value's bytes don't show. Returns the flag by which a fingerprint tells a part from a string.
+    pub(super) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) -> u64 {
+        if let Self::Map(map) = self {
+            map.fingerprint_stamps(field);
+        }
+        matches!(self, Self::Part(_)).into()
+    }
+
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Part(total) => size_of_val(total),
+            Self::Map(map) => map.memory_bytes(),
+            Self::Clearing => 0,
+        }
+    }
+
+    pub(super) fn stored_bytes(&self) -> usize {
+        if let Self::Map(map) = self { map.stored_bytes() } else { self.size() }
+    }
+}

@@ -1,0 +1,36 @@
+//! Records, and the entries that change them. A *record* holds the [`Siblings`] of a key or of an element. Applying an
+//! [`Entry`] depends neither on what a value means nor on a clock.
+
+mod address;
+mod data_type;
+mod entry;
+mod expiry;
+pub mod key_name;
+mod legacy;
+mod message;
+mod meta;
+mod part;
+mod score;
+mod siblings;
+mod states;
+mod string;
+mod tally;
+mod value;
+
+pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
+pub use data_type::{CollectionType, DataType, MinProtocol};
+pub use entry::{Cause, ElementEntry, Entry};
+pub(super) use expiry::MIN_GRACE_MS;
+pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
+pub use legacy::{Field, LegacyValue, MARK_TTL_MS, Map};
+pub use message::Message;
+pub use meta::Meta;
+pub use part::{Part, Reset, whole_number};
+pub use score::Score;
+pub use siblings::{Sibling, Siblings};
+pub(crate) use states::join;
+pub use states::{ElementRecords, KeyStates, Unreadable};
+pub(super) use string::write_msgpack;
+pub use string::{ByteString, StringDigest};
+pub use tally::{RecordClass, RecordGroup, Tally};
+pub use value::Value;

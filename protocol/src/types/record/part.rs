@@ -1,0 +1,68 @@
+//! Numbers that several nodes add to: counters, fields of hashes, and scores.
+//!
+//! Each origin that added has one sibling, a [`Part`]. Only that origin changes the part, so concurrent adds never conflict.
+//! If it adds while another node deletes, its next part still includes what was deleted. So whatever replaces another
+//! origin's part records that part's total in a [`Reset`], and readers subtract it:
+//!
+//! ```text
+//! op   command          siblings after all ops so far              shown
+//! b1   INCRBY n 100     b1: part 100                               100
+//! a1   DEL n            a1: tombstone, reset (b1, 100)             nothing
+//! b2   INCR n           a1: tombstone, reset (b1, 100)             101 - 100
+//!      (unaware of a1)  b2: part 101, in the run of b1
+//! ```
+
+use super::expiry::DAY_MS;
+use crate::causality::{Dot, Hlc, WallMs};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The counter of the op that began this part's *run*. The origin begins a new run after its part was removed.
+    pub run: u64,
+    /// The sum of what the origin added in this run. A [score](crate::types::view::ScoreChange) keeps other numbers in this
+    /// field and in `base`.
+    pub total: i128,
+    /// The base that the run's first op wrote, with that op's clock reading. An op writes one sibling for a key, so the
+    /// part carries the base. It counts until a reset undoes any of the run.
+    pub base: Option<(Hlc, i64)>,
+    /// The string that was the base when the part was written. HTTP shows the two as one value.
+    pub continues: Option<Dot>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reset {
+    /// The part that was replaced.
+    pub part: Dot,
+    /// See [`Part::run`].
+    pub run: u64,
+    pub total: i128,
+    /// When the part was replaced.
+    pub at: WallMs,
+}
+
+impl Reset {
+    /// How long a reset is kept after its part has gone. Increments that it had seen may return after a longer partition.
+    pub(super) const TTL_MS: u64 = 7 * DAY_MS;
+
+    /// Whether the reset undoes some of the part that the op `dot` wrote.
+    pub(crate) fn concerns(&self, dot: Dot, part: &Part) -> bool {
+        self.part.origin == dot.origin && self.run == part.run
+    }
+
+    /// Returns when the reset may be dropped, unless its part is there.
+    pub(crate) fn kept_until(&self) -> WallMs {
+        self.at.plus(Self::TTL_MS)
+    }
+}
+
+/// Parses a whole number in its shortest form, as Redis does: without blanks, a plus sign or leading zeros.
+pub fn whole_number(bytes: &[u8]) -> Option<i64> {
+    let (sign, digits) = match bytes {
+        [b'0'] | [b'1'..=b'9', ..] => (1, bytes),
+        [b'-', b'1'..=b'9', ..] => (-1, &bytes[1..]),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |number, digit| {
+        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
+    })
+}

@@ -1,0 +1,298 @@
+//! Siblings: the values of one key whose writes did not know of each other. This is a dotted version vector set, as in
+//! Preguiça, Baquero et al., "Dotted Version Vectors", 2010. Because delivery is causal, one version vector for the
+//! whole node is enough, instead of one for each key.
+//!
+//! This file knows dots and expiries, and nothing of what a value means.
+
+use std::slice;
+use std::sync::Arc;
+
+use super::address::Name;
+use super::data_type::{CollectionType, MinProtocol};
+use super::entry::Entry;
+use super::expiry::Expiry;
+use super::meta::{Meta, NO_META};
+use super::part::Reset;
+use super::tally::{RecordClass, Tally};
+use super::value::Value;
+use crate::causality::{Dot, Hlc, WallMs};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sibling<V = Value> {
+    /// The op that wrote the value.
+    pub dot: Dot,
+    /// When that op was accepted.
+    pub hlc: Hlc,
+    /// The log position at which the op arrived on this node. It differs from node to node; all other fields are the
+    /// same everywhere.
+    pub arrival: u64,
+    pub value: V,
+    pub expiry: Expiry,
+    pub meta: Option<Arc<Meta>>,
+}
+
+impl Sibling {
+    /// Returns a sibling without an expiry.
+    pub fn new(dot: Dot, hlc: Hlc, arrival: u64, value: Value) -> Self {
+        Self { dot, hlc, arrival, value, expiry: Expiry::UNSET, meta: None }
+    }
+
+    pub fn min_protocol(&self) -> MinProtocol {
+        let of_meta = if self.meta.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
+        self.value.min_protocol().max(self.expiry.min_protocol()).max(of_meta)
+    }
+
+    /// Returns how many bytes the sibling counts for limits of memory, besides its own size.
+    pub fn size(&self) -> usize {
+        self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
+    }
+
+    /// Passes on all that must be equal on every node, field by field. Nodes of different releases compare hashes of it.
+    pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
+        field(self.dot.to_string().as_bytes());
+        field(&self.value.bytes());
+        let flag = if let Value::Legacy(legacy) = &self.value { legacy.fingerprint(field) } else { 0 };
+        if self.min_protocol() > MinProtocol::V1 {
+            let Expiry { stamp, at, ttl_ms } = self.expiry;
+            field([flag, stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
+        }
+        if self.min_protocol() > MinProtocol::V3 {
+            self.meta().fingerprint(field);
+        }
+    }
+}
+
+impl<V> Sibling<V> {
+    /// Orders siblings from the oldest to the newest, alike on every node.
+    pub(crate) fn age(&self) -> (Hlc, Dot) {
+        (self.hlc, self.dot)
+    }
+
+    pub(crate) fn meta(&self) -> &Meta {
+        self.meta.as_deref().unwrap_or(&NO_META)
+    }
+
+    /// Returns a sibling of the same op, with another value and expiry.
+    pub fn with<W>(&self, value: W, expiry: Expiry) -> Sibling<W> {
+        Sibling { dot: self.dot, hlc: self.hlc, arrival: self.arrival, value, expiry, meta: self.meta.clone() }
+    }
+}
+
+/// All siblings of one record, in order of arrival, the latest last. Empty: the record does not exist. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Siblings<V = Value> {
+    all: Option<Arc<[Sibling<V>]>>,
+    /// The elements of a key. Like the order of arrival, it is not replicated.
+    pub tally: Tally,
+}
+
+impl<V> Default for Siblings<V> {
+    fn default() -> Self {
+        Self { all: None, tally: Tally::default() }
+    }
+}
+
+impl<V> From<Sibling<V>> for Siblings<V> {
+    fn from(only: Sibling<V>) -> Self {
+        Self { all: Some(Arc::new([only])), tally: Tally::default() }
+    }
+}
+
+impl<V> Siblings<V> {
+    /// Sorts the siblings by arrival.
+    pub fn new(mut siblings: Vec<Sibling<V>>) -> Self {
+        siblings.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
+        Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default() }
+    }
+
+    /// Returns the same record with other forms of its siblings.
+    pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
+        Self { tally: self.tally.clone(), ..Self::new(siblings) }
+    }
+
+    pub fn as_slice(&self) -> &[Sibling<V>] {
+        self.all.as_deref().unwrap_or_default()
+    }
+
+    /// Iterates in order of arrival, the latest last.
+    pub fn iter(&self) -> slice::Iter<'_, Sibling<V>> {
+        self.as_slice().iter()
+    }
+
+    /// Iterates over the names of the ops that wrote the values.
+    pub fn dots(&self) -> impl Iterator<Item = Dot> {
+        self.iter().map(|sibling| sibling.dot)
+    }
+
+    pub fn get(&self, dot: Dot) -> Option<&Sibling<V>> {
+        self.iter().find(|sibling| sibling.dot == dot)
+    }
+
+    pub fn len(&self) -> usize {
+        self.as_slice().len()
+    }
+
+    /// Whether the record does not exist.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_none()
+    }
+
+    /// Returns the sibling that arrived last on this node. A plain read shows it.
+    pub fn latest(&self) -> Option<&Sibling<V>> {
+        self.as_slice().last()
+    }
+
+    /// Returns the sibling with the highest clock reading, then node, incarnation, counter. It is the same on every
+    /// node.
+    pub fn newest(&self) -> Option<&Sibling<V>> {
+        self.iter().max_by_key(|sibling| sibling.age())
+    }
+}
+
+impl Siblings {
+    /// Iterates over the siblings that are no tombstones.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Sibling> + Clone {
+        self.iter().filter(|sibling| !sibling.value.is_tombstone())
+    }
+
+    /// Iterates over the siblings that a delete would take. It leaves a tombstone in place of a tombstone.
+    pub fn deletable(&self) -> impl Iterator<Item = Dot> {
+        self.values().map(|sibling| sibling.dot)
+    }
+
+    pub fn parts(&self) -> impl DoubleEndedIterator<Item = &Sibling> + Clone {
+        self.iter().filter(|sibling| sibling.value.is_part())
+    }
+
+    /// Iterates over the siblings that stand for a collection of this type, or renew it.
+    pub(crate) fn heads(&self, kind: CollectionType) -> impl Iterator<Item = &Sibling> + Clone {
+        self.iter().filter(move |sibling| sibling.value.collection_type() == Some(kind))
+    }
+
+    pub(crate) fn resets(&self) -> impl Iterator<Item = &Reset> {
+        self.iter().flat_map(|sibling| &sibling.meta().resets)
+    }
+
+    pub(crate) fn has_part_of(&self, reset: &Reset) -> bool {
+        self.iter().any(|sibling| matches!(&sibling.value, Value::Part(part) if reset.concerns(sibling.dot, part)))
+    }
+
+    /// Returns the sibling of a key that holds one string and nothing else, as most keys do.
+    pub(crate) fn only_string(&self) -> Option<&Sibling> {
+        match self.as_slice() {
+            [only] if only.value.is_string() && self.tally.is_empty() => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
+    pub(crate) fn only_value(&self) -> Option<&Sibling> {
+        match self.as_slice() {
+            [only] if (only.value.is_string() || only.value.part().is_some()) && self.tally.is_empty() => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Returns the class of the record that has this address; `None` if the record does not exist.
+    pub fn class(&self, name: &Name) -> Option<RecordClass> {
+        let written: WallMs = self.iter().map(|sibling| sibling.meta().written).max()?;
+        if name.is_legacy() {
+            return Some(RecordClass::Legacy(written));
+        }
+        match self.values().map(|sibling| sibling.meta().since).max() {
+            Some(since) => Some(RecordClass::Live(since)),
+            None => Some(RecordClass::dead(written)),
+        }
+    }
+
+    /// Whether the record has more than tombstones.
+    pub fn has_value(&self) -> bool {
+        self.values().next().is_some()
+    }
+
+    /// Returns how many bytes the values count for limits of memory.
+    pub fn size(&self) -> usize {
+        self.iter().map(Sibling::size).sum()
+    }
+
+    pub fn min_protocol(&self) -> MinProtocol {
+        let of_tally = if self.tally.is_empty() { MinProtocol::V1 } else { MinProtocol::V4 };
+        self.iter().map(Sibling::min_protocol).fold(of_tally, MinProtocol::max)
+    }
+
+    /// Whether the key needs protocol 4 or later.
+    pub(crate) fn has_new_forms(&self) -> bool {
+        !self.tally.is_empty() || self.min_protocol() >= MinProtocol::V4
+    }
+
+    /// Whether all values [are loaded](Value::NotLoaded).
+    pub fn is_loaded(&self) -> bool {
+        self.iter().all(|sibling| sibling.value.is_loaded())
+    }
+
+    /// Puts empty strings in place of those that are not loaded. These are too long to be numbers, so the key shows the same
+    /// types and lives.
+    pub fn blanked(self) -> Self {
+        if self.is_loaded() {
+            return self;
+        }
+        self.blank_where(|value| !value.is_loaded())
+    }
+
+    /// Puts empty strings in place of the long ones.
+    pub(crate) fn without_long_strings(self) -> Self {
+        let is_long = |value: &Value| value.is_string() && value.size() > size_of::<Sibling>();
+        if self.iter().any(|it| is_long(&it.value)) { self.blank_where(is_long) } else { self }
+    }
+
+    fn blank_where(&self, is_blanked: impl Fn(&Value) -> bool) -> Self {
+        let blank = |it: &Sibling| if is_blanked(&it.value) { it.with("".into(), it.expiry) } else { it.clone() };
+        self.with(self.iter().map(blank).collect())
+    }
+
+    /// Moves the sibling that the op `dot` wrote, if it is there, to this position in the order of arrival.
+    pub fn arrived(&mut self, dot: Dot, arrival: u64) {
+        let mut all = self.as_slice().to_vec();
+        for sibling in &mut all {
+            if sibling.dot == dot {
+                sibling.arrival = arrival;
+            }
+        }
+        *self = self.with(all);
+    }
+
+    /// Applies one entry of the op `dot` to the record of its key, and to those of its elements, which are in its order.
+    pub fn apply_entry(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry, elements: &mut [Self]) {
+        debug_assert_eq!(entry.elements.len(), elements.len());
+        let sibling = |value: &Option<Value>, expiry, meta: &Option<Arc<Meta>>| {
+            Some(Sibling { dot, hlc, arrival, value: value.clone()?, expiry, meta: meta.clone() })
+        };
+        for (element, record) in entry.elements.iter().zip(elements) {
+            let before = record.class(&element.name);
+            record.set(record.except(&element.replaces), sibling(&element.value, Expiry::UNSET, &element.meta));
+            self.tally.change(element.name.kind(), before, record.class(&element.name));
+        }
+        let mut kept = self.except(&entry.replaces);
+        for sibling in &mut kept {
+            if entry.touches.contains(&sibling.dot) {
+                sibling.expiry = sibling.expiry.max(entry.expiry);
+            }
+        }
+        self.set(kept, sibling(&entry.value, entry.expiry, &entry.meta));
+        if self.is_empty() {
+            self.tally = Tally::default();
+        }
+    }
+
+    pub(crate) fn except(&self, replaced: &[Dot]) -> Vec<Sibling> {
+        self.iter().filter(|sibling| !replaced.contains(&sibling.dot)).cloned().collect()
+    }
+
+    fn set(&mut self, kept: Vec<Sibling>, added: Option<Sibling>) {
+        self.all = match added {
+            Some(added) => Some(kept.into_iter().chain([added]).collect()),
+            None if kept.is_empty() => None,
+            None => Some(kept.into()),
+        };
+    }
+}

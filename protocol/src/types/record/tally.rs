@@ -1,0 +1,130 @@
+//! The tally of a key's elements, so that no reader has to count them. It is local: each node derives it from the records
+//! that it stores, and keeps it in the key's record.
+
+use std::sync::Arc;
+
+use super::data_type::CollectionType;
+use super::expiry::DAY_MS;
+use super::part::Reset;
+use crate::causality::WallMs;
+
+/// What the record of an element holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RecordClass {
+    /// A value; with the latest beginning of a life in which one was written.
+    Live(WallMs),
+    /// Only tombstones; with the day from which they may be removed.
+    Dead(WallMs),
+    /// A [legacy record](super::legacy); with its time.
+    Legacy(WallMs),
+}
+
+impl RecordClass {
+    /// Returns the class of tombstones of which the last was written then. Whole days keep the number of groups small.
+    pub(super) fn dead(written: WallMs) -> Self {
+        let day = written.plus(Reset::TTL_MS).0 / DAY_MS + 1;
+        Self::Dead(WallMs(day.saturating_mul(DAY_MS)))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordGroup {
+    pub kind: CollectionType,
+    pub class: RecordClass,
+    pub count: u64,
+}
+
+/// The groups that have records, in order. Cheap to clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally(Option<Arc<Vec<RecordGroup>>>);
+
+impl From<Vec<RecordGroup>> for Tally {
+    fn from(groups: Vec<RecordGroup>) -> Self {
+        Self((!groups.is_empty()).then(|| groups.into()))
+    }
+}
+
+impl Tally {
+    pub fn groups(&self) -> &[RecordGroup] {
+        self.0.as_deref().map_or(&[], |groups| groups)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns the number of records, of all types.
+    pub fn records(&self) -> u64 {
+        self.groups().iter().map(|group| group.count).sum()
+    }
+
+    pub(crate) fn groups_of(&self, kind: CollectionType) -> impl Iterator<Item = &RecordGroup> {
+        self.groups().iter().filter(move |group| group.kind == kind)
+    }
+
+    /// Returns the number of records of a type, tombstones included.
+    pub(crate) fn records_of(&self, kind: CollectionType) -> u64 {
+        self.groups_of(kind).map(|group| group.count).sum()
+    }
+
+    /// Returns the number of records with a value, from any life.
+    pub(crate) fn values(&self, kind: CollectionType) -> u64 {
+        self.values_since(kind, WallMs(0))
+    }
+
+    /// Returns the number of records with a value from a life that began at `time` or later.
+    pub(crate) fn values_since(&self, kind: CollectionType, time: WallMs) -> u64 {
+        let mut count = 0;
+        for group in self.groups_of(kind) {
+            if matches!(group.class, RecordClass::Live(since) if since >= time) {
+                count += group.count;
+            }
+        }
+        count
+    }
+
+    /// Returns the number of records whose values are all from lives that began before `time`.
+    pub(crate) fn values_before(&self, kind: CollectionType, time: WallMs) -> u64 {
+        self.values(kind) - self.values_since(kind, time)
+    }
+
+    /// Notes that a record has changed its class; `None` if it does not exist.
+    pub(crate) fn change(&mut self, kind: CollectionType, before: Option<RecordClass>, after: Option<RecordClass>) {
+        if before == after {
+            return;
+        }
+        if let Some(class) = after {
+            self.add(RecordGroup { kind, class, count: 1 });
+        }
+        if let Some(class) = before {
+            self.subtract(RecordGroup { kind, class, count: 1 });
+        }
+    }
+
+    pub(crate) fn add(&mut self, added: RecordGroup) {
+        let place = self.place_of(added);
+        let groups = Arc::make_mut(self.0.get_or_insert_default());
+        match place {
+            Ok(at) => groups[at].count += added.count,
+            Err(at) => groups.insert(at, added),
+        }
+    }
+
+    pub(crate) fn subtract(&mut self, removed: RecordGroup) {
+        let place = self.place_of(removed);
+        debug_assert!(place.is_ok_and(|at| self.groups()[at].count >= removed.count), "{self:?} lacks {removed:?}");
+        let Ok(at) = place else { return };
+        let groups = Arc::make_mut(self.0.get_or_insert_default());
+        groups[at].count = groups[at].count.saturating_sub(removed.count);
+        if groups[at].count == 0 {
+            groups.remove(at);
+        }
+        if groups.is_empty() {
+            self.0 = None;
+        }
+    }
+
+    fn place_of(&self, wanted: RecordGroup) -> Result<usize, usize> {
+        self.groups().binary_search_by_key(&(wanted.kind, wanted.class), |group| (group.kind, group.class))
+    }
+}

@@ -1,0 +1,165 @@
+//! Values as ops and the store have them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::data_type::{CollectionType, DataType, MinProtocol};
+use super::legacy::LegacyValue;
+use super::part::{Part, whole_number};
+use super::score::Score;
+use super::string::ByteString;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    /// The value of a key, of a field of a hash, or of an element of a list.
+    String(ByteString),
+    /// What one origin added to a counter, a field or a score.
+    Part(Arc<Part>),
+    /// Stands for a collection in the record of its key.
+    Head(CollectionType),
+    /// Gives a counter or a collection another expiry.
+    Renewal(DataType),
+    /// A member of a set.
+    Member,
+    /// A member of a sorted set.
+    Score(Score),
+    /// No value. It keeps [resets](super::Reset), or a key's record while the key has records of elements.
+    Tombstone,
+    Legacy(LegacyValue),
+    /// A string that the store has not read, because a write that keeps the sibling does not need it. No op has this
+    /// value, and no reader gets it.
+    NotLoaded,
+}
+
+impl Value {
+    /// The least size of a [large](Self::large_bytes) value.
+    pub const LARGE_BYTES: usize = 16 << 10;
+
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        Self::String(bytes.into())
+    }
+
+    /// Whether the value is a string, loaded or not.
+    pub fn is_string(&self) -> bool {
+        matches!(self, Self::String(_) | Self::NotLoaded)
+    }
+
+    pub fn string(&self) -> Option<&ByteString> {
+        if let Self::String(string) = self { Some(string) } else { None }
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        if let Self::String(ByteString::Text(text)) = self { Some(text) } else { None }
+    }
+
+    pub(crate) fn part(&self) -> Option<&Part> {
+        if let Self::Part(part) = self { Some(part) } else { None }
+    }
+
+    pub(crate) fn whole_number(&self) -> Option<i64> {
+        whole_number(self.string()?.as_bytes())
+    }
+
+    /// Whether the value is what an origin added, in any form.
+    pub(crate) fn is_part(&self) -> bool {
+        self.data_type() == Some(DataType::Counter) && !self.is_renewal()
+    }
+
+    pub(crate) fn is_renewal(&self) -> bool {
+        matches!(self, Self::Renewal(_))
+    }
+
+    pub(crate) fn is_tombstone(&self) -> bool {
+        matches!(self, Self::Tombstone)
+    }
+
+    /// Returns the type to which the value belongs in the record of a key.
+    fn data_type(&self) -> Option<DataType> {
+        match self {
+            Self::String(_) | Self::NotLoaded => Some(DataType::String),
+            Self::Part(_) => Some(DataType::Counter),
+            Self::Head(kind) => Some(DataType::Collection(*kind)),
+            Self::Renewal(data_type) => Some(*data_type),
+            Self::Legacy(legacy) => legacy.data_type(),
+            Self::Member | Self::Score(_) | Self::Tombstone => None,
+        }
+    }
+
+    /// Returns the type of the collection for which the value stands in the record of its key.
+    pub fn collection_type(&self) -> Option<CollectionType> {
+        if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
+    }
+
+    pub fn min_protocol(&self) -> MinProtocol {
+        match self {
+            Self::String(ByteString::Text(_)) | Self::NotLoaded => MinProtocol::V1,
+            Self::String(ByteString::Binary(_)) => MinProtocol::V3,
+            Self::Part(_) => MinProtocol::V4,
+            Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Score(_) | Self::Tombstone => MinProtocol::V4,
+            Self::Legacy(legacy) => legacy.min_protocol(),
+        }
+    }
+
+    /// Returns the bytes by which hashes identify the value. Ops store such hashes, so they never change.
+    pub fn bytes(&self) -> Cow<'_, [u8]> {
+        let text = match self {
+            Self::String(string) => return Cow::Borrowed(string.as_bytes()),
+            Self::Legacy(legacy) => return Cow::Owned(legacy.bytes()),
+            Self::Part(part) => {
+                let base = part.base.map(|(hlc, number)| format!("{} {number}", hlc.0)).unwrap_or_default();
+                let continues = part.continues.map(|dot| dot.to_string()).unwrap_or_default();
+                format!("part {} {} {base} {continues}", part.run, part.total)
+            }
+            Self::Head(kind) => format!("head {}", *kind as u8),
+            Self::Renewal(_) => format!("renewal {}", self.collection_type().map_or(0, |kind| kind as u8)),
+            Self::Member => "member".into(),
+            Self::Score(score) => format!("score {}", score.get().to_bits()),
+            Self::Tombstone => "tombstone".into(),
+            Self::NotLoaded => unreachable!("readers load all values"),
+        };
+        Cow::Owned(text.into_bytes())
+    }
+
+    /// Returns how many bytes the value counts for limits of memory.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::String(string) => string.as_bytes().len(),
+            Self::Part(_) => size_of::<Part>(),
+            Self::Score(score) => size_of_val(score),
+            Self::Legacy(legacy) => legacy.size(),
+            Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Tombstone | Self::NotLoaded => 0,
+        }
+    }
+
+    /// Returns about how long the value's encoding is.
+    pub fn stored_bytes(&self) -> usize {
+        if let Self::Legacy(legacy) = self { legacy.stored_bytes() } else { self.size() }
+    }
+
+    /// Returns the bytes of a string that is so long that a store should avoid copies of it.
+    pub fn large_bytes(&self) -> Option<&[u8]> {
+        self.string().map(ByteString::as_bytes).filter(|bytes| bytes.len() >= Self::LARGE_BYTES)
+    }
+
+    pub fn is_loaded(&self) -> bool {
+        !matches!(self, Self::NotLoaded)
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Self {
+        Self::String(ByteString::Text(text.into()))
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<LegacyValue> for Value {
+    fn from(value: LegacyValue) -> Self {
+        Self::Legacy(value)
+    }
+}

@@ -1,0 +1,65 @@
+//! A key as the commands of a transaction see it.
+
+use super::collection_draft::CollectionDraft;
+use crate::types::record::DataType;
+use crate::types::view::{Collection, ShownValue};
+use crate::types::write::{ExpiryChange, Restart};
+
+/// A key's value and expiry.
+#[derive(Clone)]
+pub struct Item {
+    pub value: ShownValue,
+    pub expiry: ExpiryChange,
+}
+
+/// What is known of an item without the bytes of a string.
+#[derive(Clone, Copy)]
+pub struct Outline {
+    pub data_type: DataType,
+    pub expiry: ExpiryChange,
+}
+
+impl Item {
+    /// Whether the commands for strings work on the value.
+    pub fn is_string(&self) -> bool {
+        match self.value.data_type() {
+            DataType::String | DataType::Counter => true,
+            DataType::Collection(_) => false,
+        }
+    }
+
+    pub fn collection(&self) -> Option<&Collection> {
+        if let ShownValue::Collection(collection) = &self.value { Some(collection) } else { None }
+    }
+
+    pub fn outline(&self) -> Outline {
+        Outline { data_type: self.value.data_type(), expiry: self.expiry }
+    }
+}
+
+impl ExpiryChange {
+    /// Returns the expiry of a value that is written in place of `item`, and keeps its expiry.
+    pub fn kept(item: Option<&Item>) -> Self {
+        item.map_or(Self::UNLIMITED, |item| item.expiry)
+    }
+}
+
+pub(super) struct Draft {
+    /// `None` if the key has no value. If only its expiry has changed, a string may be [blank](crate::types::Siblings::blanked).
+    pub(super) item: Option<Item>,
+    pub(super) edit: Edit,
+    /// What the draft adds to the size of the op.
+    pub(super) bytes: usize,
+}
+
+/// What commands did to a key, besides changing its expiry.
+pub(super) enum Edit {
+    Nothing,
+    Add(i128),
+    Restart(Restart),
+    /// A write of a string, which may turn out to be a renewal.
+    Set,
+    /// Any other write of a string, or a delete.
+    Write,
+    Elements(CollectionDraft),
+}

@@ -1,0 +1,266 @@
+//! The commands for collections of all types.
+
+use std::sync::Arc;
+
+use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
+use super::draft::{Edit, Item};
+use super::keyspace::Keyspace;
+use super::limits::{KeyspaceError, Limit, Result};
+use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings};
+use crate::types::view::{Collection, Element, ShownValue};
+use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
+
+pub(super) type Elements<'a> = Box<dyn Iterator<Item = Result<Element>> + 'a>;
+
+/// The place of an element that a command is about to change, and what is there.
+pub(super) struct ElementSlot<'a> {
+    key: &'a str,
+    item: Option<Item>,
+    /// The stored collection, if the transaction still shows its elements.
+    continued: Option<Collection>,
+    name: &'a [u8],
+    address: Name,
+    /// The record before the transaction.
+    stored: Siblings,
+    pub(super) value: Option<Arc<[u8]>>,
+    /// What earlier commands of the transaction did to the element.
+    pub(super) edit: Option<ElementEdit>,
+    cause: Option<Cause>,
+}
+
+/// What a command makes of an element.
+pub(super) struct NewElement {
+    /// `None` removes it.
+    pub(super) value: Option<Arc<[u8]>>,
+    pub(super) edit: ElementEdit,
+    pub(super) cause: Option<Cause>,
+}
+
+impl NewElement {
+    pub(super) fn written(value: Option<&[u8]>, cause: Option<Cause>) -> Self {
+        Self { value: value.map(Into::into), edit: ElementEdit::Write, cause }
+    }
+}
+
+impl Keyspace<'_> {
+    /// Like [`get`](Self::get), but fails unless the value is a collection of this type.
+    pub fn collection(&self, key: &str, kind: CollectionType) -> Result<Option<Item>> {
+        let Some(item) = self.get_blanked(key)? else { return Ok(None) };
+        match item.collection() {
+            Some(collection) if collection.kind == kind => Ok(Some(item)),
+            _ => Err(KeyspaceError::WrongType),
+        }
+    }
+
+    /// Returns the number of elements, unless they must be counted.
+    fn known_len(&self, key: &str, kind: CollectionType) -> Result<Option<u64>> {
+        match self.collection(key, kind)?.as_ref().and_then(Item::collection) {
+            Some(collection) => Ok(collection.count),
+            None => Ok(Some(0)),
+        }
+    }
+
+    /// Returns the number of elements.
+    pub fn len(&self, key: &str, kind: CollectionType) -> Result<u64> {
+        match self.known_len(key, kind)? {
+            Some(count) => Ok(count),
+            None => self.elements(key, kind, &NameRange::of(kind))?.map(|element| element.and(Ok(1))).sum(),
+        }
+    }
+
+    /// Whether a collection has at most so many elements. Never counts more than these.
+    pub fn is_at_most(&self, key: &str, kind: CollectionType, most: usize) -> Result<bool> {
+        match self.known_len(key, kind)? {
+            Some(count) => Ok(count <= most as u64),
+            None => Ok(self.elements(key, kind, &NameRange::of(kind))?.nth(most).transpose()?.is_none()),
+        }
+    }
+
+    /// Returns the value of an element.
+    pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
+        let Some(item) = self.collection(key, kind)? else { return Ok(None) };
+        let mut stored = item.collection();
+        if let Edit::Elements(CollectionDraft { changes, .. }) = self.edit_of(key) {
+            if let Some(change) = changes.elements.get(&Name::new(kind, name)) {
+                return Ok(change.value.clone());
+            }
+            stored = changes.continued.as_ref();
+        }
+        let Some(collection) = stored else { return Ok(None) };
+        Ok(collection.get(key, self.records, name)?)
+    }
+
+    /// Iterates over the elements in a range of this type.
+    pub fn elements(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Elements<'_>> {
+        let item = self.collection(key, kind)?;
+        Ok(match (item.as_ref().and_then(Item::collection), self.edit_of(key)) {
+            (None, _) => Box::new(std::iter::empty()),
+            (Some(_), Edit::Elements(draft)) => {
+                Box::new(draft.walk(key, self.records, range).filter_map(|record| match record {
+                    Ok((_, element)) => element.map(Ok),
+                    Err(error) => Some(Err(error.into())),
+                }))
+            }
+            (Some(stored), _) => Box::new(stored.elements(key, self.records, range).map(|element| Ok(element?))),
+        })
+    }
+
+    /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
+    pub fn put_element(&mut self, key: &str, kind: CollectionType, name: &[u8], value: &[u8]) -> Result<bool> {
+        self.check(Limit::ValueBytes, value.len())?;
+        self.write_element(key, kind, name, NewElement::written(Some(value), None))
+    }
+
+    /// Returns whether the element is new.
+    pub(super) fn write_element(
+        &mut self,
+        key: &str,
+        kind: CollectionType,
+        name: &[u8],
+        new: NewElement,
+    ) -> Result<bool> {
+        let slot = self.find_element(key, kind, name)?;
+        let is_new = slot.value.is_none();
+        self.change_element(slot, new)?;
+        Ok(is_new)
+    }
+
+    /// Returns whether the element existed.
+    pub fn remove_element(&mut self, key: &str, kind: CollectionType, name: &[u8]) -> Result<bool> {
+        self.remove_element_for(None, key, kind, name)
+    }
+
+    pub fn remove_element_for(
+        &mut self,
+        cause: Option<Cause>,
+        key: &str,
+        kind: CollectionType,
+        name: &[u8],
+    ) -> Result<bool> {
+        let slot = self.find_element(key, kind, name)?;
+        let exists = slot.value.is_some();
+        if exists {
+            self.change_element(slot, NewElement::written(None, cause))?;
+        }
+        Ok(exists)
+    }
+
+    /// Removes an element that is at this end of its collection.
+    pub(super) fn remove_popped(&mut self, key: &str, end: End, element: &Element) -> Result<()> {
+        let existed = self.remove_element_for(Some(Cause::Pop(end)), key, element.address.kind(), &element.name)?;
+        debug_assert!(existed, "a walk and a lookup show the same elements");
+        if let Some(Edit::Elements(draft)) = self.edit_mut(key) {
+            draft.note_pop(end, element);
+        }
+        Ok(())
+    }
+
+    pub(super) fn find_element<'k>(
+        &self,
+        key: &'k str,
+        kind: CollectionType,
+        name: &'k [u8],
+    ) -> Result<ElementSlot<'k>> {
+        let item = self.collection(key, kind)?;
+        let address = Name::new(kind, name);
+        let continued = self.continued(key, item.as_ref());
+        if let Edit::Elements(draft) = self.edit_of(key)
+            && let Some(earlier) = draft.changes.elements.get(&address)
+        {
+            let ElementChange { stored, value, edit, cause, .. } = earlier.clone();
+            return Ok(ElementSlot { key, item, continued, name, address, stored, value, edit: Some(edit), cause });
+        }
+        let has_records = match &continued {
+            Some(collection) => collection.records > 0,
+            None => !self.stored(key)?.tally.is_empty(),
+        };
+        let stored = if has_records { self.records.element(key, &address)? } else { Siblings::default() };
+        let value = continued.as_ref().and_then(|collection| collection.value(name, &stored));
+        Ok(ElementSlot { key, item, continued, name, address, stored, value, edit: None, cause: None })
+    }
+
+    /// Returns the stored collection whose elements `item` shows. Once a key was without a value, it has none.
+    pub(super) fn continued(&self, key: &str, item: Option<&Item>) -> Option<Collection> {
+        let shown = item?.collection()?;
+        match self.edit_of(key) {
+            Edit::Elements(draft) => draft.changes.continued.clone(),
+            _ => Some(shown.clone()),
+        }
+    }
+
+    pub(super) fn change_element(&mut self, slot: ElementSlot<'_>, new: NewElement) -> Result<()> {
+        let ElementSlot { key, item, continued, name, address, mut stored, .. } = slot;
+        let NewElement { value, edit, mut cause } = new;
+        let kind = address.kind();
+        let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
+        // A change of an element that this transaction has pushed is a part of that push.
+        if growth == 0 {
+            cause = cause.or(slot.cause);
+        }
+        if growth > 0 && kind != CollectionType::List {
+            self.check(Limit::ValueBytes, name.len())?;
+        }
+        // A trim of many long values must not keep them in memory.
+        if growth < 0 && kind == CollectionType::List {
+            stored = stored.without_long_strings();
+        }
+        let mut draft = self.take_collection_draft(key, kind, continued);
+        draft.insert(address, ElementChange { name: name.into(), value, edit, cause, stored });
+        self.put_collection_draft(key, item, draft, growth)
+    }
+
+    pub(super) fn take_collection_draft(
+        &mut self,
+        key: &str,
+        kind: CollectionType,
+        continued: Option<Collection>,
+    ) -> CollectionDraft {
+        let mut draft = match self.take_edit(key) {
+            Edit::Elements(draft) if draft.changes.kind == kind => draft,
+            _ => CollectionDraft::new(kind, self.limits.value_bytes),
+        };
+        draft.changes.continued = continued;
+        draft
+    }
+
+    /// Writes the draft of a key that showed `item`, and has `growth` more elements now.
+    pub(super) fn put_collection_draft(
+        &mut self,
+        key: &str,
+        item: Option<Item>,
+        draft: CollectionDraft,
+        growth: i64,
+    ) -> Result<()> {
+        let kind = draft.changes.kind;
+        let expiry = ExpiryChange::kept(item.as_ref());
+        let mut collection = match item {
+            Some(Item { value: ShownValue::Collection(collection), .. }) => collection,
+            _ => Collection::empty(kind),
+        };
+        let is_empty = match &mut collection.count {
+            Some(count) => {
+                debug_assert!(count.checked_add_signed(growth).is_some(), "only shown elements are removed");
+                *count = count.saturating_add_signed(growth);
+                *count == 0
+            }
+            None => {
+                growth < 0 && collection.legacy.shows_nothing(draft.walk(key, self.records, &NameRange::of(kind)))?
+            }
+        };
+        let item = (!is_empty).then_some(Item { value: ShownValue::Collection(collection), expiry });
+        self.draft(key, item, Edit::Elements(draft))
+    }
+
+    /// Returns all elements of a collection, unless they are too large for one op.
+    pub fn elements_to_write(&self, key: &str, kind: CollectionType) -> Result<Vec<Element>> {
+        let mut all = Vec::new();
+        let mut bytes = 0;
+        for element in self.elements(key, kind, &NameRange::of(kind))? {
+            let element = element?;
+            bytes += ELEMENT_BYTES + element.name.len() + element.value.len();
+            self.check(Limit::OpBytes, bytes)?;
+            all.push(element);
+        }
+        Ok(all)
+    }
+}

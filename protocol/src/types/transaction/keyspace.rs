@@ -1,0 +1,310 @@
+//! The keys of one transaction, and the commands that work on all types.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use super::draft::{Draft, Edit, Item, Outline};
+use super::limits::{KeyspaceError, KeyspaceLimits, Limit, Result};
+use crate::causality::{Dot, WallMs};
+use crate::types::record::key_name::counted_bytes;
+use crate::types::record::{Expiry, Key, KeyStates, Message, Siblings, Ttl, Value};
+use crate::types::view::{ShownValue, heads, values};
+use crate::types::write::{Add, Change, ExpiryChange};
+
+/// A keyspace is full when it has so many changed keys and messages. Other writes wait while its op is staged.
+const FULL_KEYS: usize = 1_024;
+/// Or when it has deleted collections with so many records.
+const FULL_RECORDS: u64 = 4_096;
+
+/// The siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
+pub type KeyVersion = Vec<(Dot, Expiry)>;
+
+/// How often a key was looked up and had a value, or had none.
+#[derive(Clone, Copy, Default)]
+pub struct Lookups {
+    pub hits: u64,
+    pub misses: u64,
+}
+
+pub struct Keyspace<'a> {
+    pub(super) records: &'a dyn KeyStates,
+    pub(super) limits: KeyspaceLimits,
+    now: WallMs,
+    /// Makes the positions of new elements in lists unique.
+    pub(super) op_id: u64,
+    /// How many more elements of lists and sorted sets the commands may walk over.
+    pub(super) steps: Cell<u64>,
+    drafts: BTreeMap<Key, Draft>,
+    messages: Vec<Message>,
+    /// The size of the op that the drafts and the messages will become.
+    bytes: usize,
+    /// How many records of elements the deleted keys have.
+    deleted_records: u64,
+    lookups: Cell<Lookups>,
+}
+
+impl<'a> Keyspace<'a> {
+    /// `records` returns keys with all their values. `now` is cluster time.
+    pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
+        Self {
+            records,
+            limits,
+            now,
+            op_id: 0,
+            steps: Cell::new(u64::MAX),
+            drafts: BTreeMap::new(),
+            messages: Vec::new(),
+            bytes: 0,
+            deleted_records: 0,
+            lookups: Cell::default(),
+        }
+    }
+
+    /// Names the [op](crate::replica::StagedState::op_id) that the changes will become. Writes to lists need that.
+    pub fn for_op(self, op_id: u64) -> Self {
+        Self { op_id, ..self }
+    }
+
+    /// Limits the elements of lists and sorted sets that the commands may walk over, for a thread that others wait for.
+    pub fn with_steps(self, steps: u64) -> Self {
+        Self { steps: steps.into(), ..self }
+    }
+
+    /// Returns cluster time, which stands still during a transaction.
+    pub fn now(&self) -> WallMs {
+        self.now
+    }
+
+    pub fn limits(&self) -> KeyspaceLimits {
+        self.limits
+    }
+
+    pub fn changed_keys(&self) -> impl Iterator<Item = &Key> {
+        self.drafts.keys()
+    }
+
+    /// Whether the commands so far need no op.
+    pub fn is_unchanged(&self) -> bool {
+        self.op_keys() == 0
+    }
+
+    fn op_keys(&self) -> usize {
+        self.drafts.len() + self.messages.len()
+    }
+
+    /// Whether further commands should go into the next op.
+    pub fn is_full(&self) -> bool {
+        self.op_keys() >= FULL_KEYS.min(self.limits.op_keys)
+            || self.bytes > self.limits.op_bytes / 4
+            || self.deleted_records >= FULL_RECORDS
+    }
+
+    pub fn get(&self, key: &str) -> Result<Option<Item>> {
+        let stored = || self.item_of(key, &self.records.siblings(key)?);
+        Ok(self.looked_up(match self.drafts.get(key) {
+            Some(Draft { item: Some(renewed), edit: Edit::Nothing, .. }) => {
+                stored()?.map(|item| Item { expiry: renewed.expiry, ..item })
+            }
+            Some(draft) => draft.item.clone(),
+            None => stored()?,
+        }))
+    }
+
+    /// Like [`get`](Self::get), but reads no long string.
+    pub fn outline(&self, key: &str) -> Result<Option<Outline>> {
+        Ok(self.get_blanked(key)?.as_ref().map(Item::outline))
+    }
+
+    /// Returns the outline of a key that has these siblings, and is not changed.
+    pub fn outline_of(&self, key: &str, stored: Siblings) -> Result<Option<Outline>> {
+        Ok(self.item_of(key, &stored.blanked())?.as_ref().map(Item::outline))
+    }
+
+    /// Like [`get`](Self::get), but a long string may be [blank](Siblings::blanked).
+    pub(super) fn get_blanked(&self, key: &str) -> Result<Option<Item>> {
+        Ok(self.looked_up(match self.drafts.get(key) {
+            Some(draft) => draft.item.clone(),
+            None => self.item_of(key, &self.stored(key)?.blanked())?,
+        }))
+    }
+
+    /// Counts the result of a lookup.
+    fn looked_up<T>(&self, found: Option<T>) -> Option<T> {
+        let mut lookups = self.lookups.get();
+        match found {
+            Some(_) => lookups.hits += 1,
+            None => lookups.misses += 1,
+        }
+        self.lookups.set(lookups);
+        found
+    }
+
+    /// Returns the lookups since the last call. A command may look one key up several times.
+    pub fn take_lookups(&self) -> Lookups {
+        self.lookups.take()
+    }
+
+    /// Returns the siblings that a key had before the transaction. Long strings may not be loaded.
+    pub(super) fn stored(&self, key: &str) -> Result<Siblings> {
+        Ok(self.records.siblings_in_line(key)?)
+    }
+
+    /// Returns what commands see of a key that is not changed.
+    pub(super) fn item_of(&self, key: &str, siblings: &Siblings) -> Result<Option<Item>> {
+        let (value, expiry) = if let Some(only) = siblings.only_string() {
+            (ShownValue::of_string(&only.value), only.expiry)
+        } else if let Some((head, collection)) = heads::only_collection(siblings) {
+            (Some(ShownValue::Collection(collection)), head.expiry)
+        } else if let Some(newest) = values::on_redis(siblings, self.now, key, self.records)? {
+            let expiry = newest.life.expiry;
+            (newest.into_shown(), expiry)
+        } else {
+            return Ok(None);
+        };
+        Ok(match value {
+            Some(value) if expiry.is_live(self.now) => Some(Item { value, expiry: ExpiryChange::Keep(expiry) }),
+            _ => None,
+        })
+    }
+
+    /// Returns `None` if this transaction has written the key. All keys without a value have the same version.
+    pub fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
+        if self.outline(key)?.is_none() {
+            return Ok(Some(KeyVersion::new()));
+        }
+        let stored = self.stored(key)?;
+        let members = values::on_http(&stored, self.now).flat_map(|value| value.members);
+        let mut version: KeyVersion = members.map(|member| (member.dot, member.expiry)).collect();
+        version.sort_unstable();
+        Ok((!self.drafts.contains_key(key)).then_some(version))
+    }
+
+    /// Writes the value and the expiry of one key to another. Does nothing if the first has no value.
+    pub fn copy(&mut self, from: &str, to: &str) -> Result<()> {
+        let Some(Item { value, expiry }) = self.get(from)? else { return Ok(()) };
+        let ShownValue::Collection(collection) = value else {
+            // If two nodes copied a counter as such, it would count twice.
+            let string = ShownValue::String(value.bytes()[..].into());
+            return self.draft(to, Some(Item { value: string, expiry }), Edit::Write);
+        };
+        let elements = self.elements_to_write(from, collection.kind)?;
+        self.delete_stored(to)?;
+        for element in elements {
+            self.put_element(to, collection.kind, &element.name, &element.value)?;
+        }
+        if let Some(Draft { item: Some(copied), .. }) = self.drafts.get_mut(to) {
+            copied.expiry = expiry;
+        }
+        Ok(())
+    }
+
+    /// Gives the key's value another expiry, if it has a value.
+    pub fn renew(&mut self, key: &str, ttl: Ttl) -> Result<()> {
+        let Some(item) = self.get_blanked(key)? else { return Ok(()) };
+        let edit = self.take_edit(key);
+        self.draft(key, Some(Item { expiry: ExpiryChange::Set(ttl), ..item }), edit)
+    }
+
+    /// Returns whether the key had a value. Expired siblings are deleted too, because another node may have renewed them.
+    pub fn delete(&mut self, key: &str) -> Result<bool> {
+        let had_value = self.outline(key)?.is_some();
+        let stored = self.stored(key)?;
+        if had_value || stored.has_value() {
+            self.deleted_records += stored.tally.records();
+            self.delete_stored(key)?;
+        }
+        Ok(had_value)
+    }
+
+    /// Deletes a key that is known to be stored.
+    pub fn delete_stored(&mut self, key: &str) -> Result<()> {
+        self.draft(key, None, Edit::Write)
+    }
+
+    pub fn check(&self, limit: Limit, amount: usize) -> Result<()> {
+        let most = match limit {
+            Limit::KeyBytes => self.limits.key_bytes,
+            Limit::ValueBytes => self.limits.value_bytes,
+            Limit::OpKeys => self.limits.op_keys,
+            Limit::OpBytes => self.limits.op_bytes,
+        };
+        if amount <= most { Ok(()) } else { Err(KeyspaceError::OverLimit(limit, most)) }
+    }
+
+    pub(super) fn edit_of(&self, key: &str) -> &Edit {
+        self.drafts.get(key).map_or(&Edit::Nothing, |draft| &draft.edit)
+    }
+
+    pub(super) fn edit_mut(&mut self, key: &str) -> Option<&mut Edit> {
+        self.drafts.get_mut(key).map(|draft| &mut draft.edit)
+    }
+
+    /// Takes the edit out of a key's draft. The caller must write the draft again.
+    pub(super) fn take_edit(&mut self, key: &str) -> Edit {
+        self.drafts.get_mut(key).map_or(Edit::Nothing, |draft| std::mem::replace(&mut draft.edit, Edit::Nothing))
+    }
+
+    pub(super) fn draft(&mut self, key: &str, item: Option<Item>, edit: Edit) -> Result<()> {
+        // A longer key may have come from another node, and can be deleted.
+        if item.is_some() {
+            self.check(Limit::KeyBytes, counted_bytes(key))?;
+        }
+        let written = match (&edit, &item) {
+            (Edit::Elements(draft), _) => draft.changes.bytes,
+            (Edit::Nothing, _) | (_, None) => 0,
+            (_, Some(item)) => item.value.size(),
+        };
+        let draft = Draft { item, edit, bytes: key.len() + written };
+        self.bytes += draft.bytes;
+        self.bytes -= self.drafts.insert(key.into(), draft).map_or(0, |earlier| earlier.bytes);
+        self.check_op()
+    }
+
+    /// Adds a message to the op. Its channel has the limit of a key, and its payload that of a value.
+    pub fn publish(&mut self, message: Message) -> Result<()> {
+        self.check(Limit::KeyBytes, message.channel.len())?;
+        self.check(Limit::ValueBytes, message.payload.len())?;
+        self.bytes += message.channel.len() + message.payload.len();
+        self.messages.push(message);
+        self.check_op()
+    }
+
+    fn check_op(&self) -> Result<()> {
+        self.check(Limit::OpKeys, self.op_keys())?;
+        self.check(Limit::OpBytes, self.bytes)
+    }
+
+    /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).
+    pub fn take_messages(&mut self) -> Vec<Message> {
+        std::mem::take(&mut self.messages)
+    }
+
+    pub fn into_changes(mut self) -> Result<Vec<(Key, Change)>> {
+        let mut changes = Vec::with_capacity(self.drafts.len());
+        for (key, draft) in std::mem::take(&mut self.drafts) {
+            let change = self.change(&key, draft)?;
+            changes.push((key, change));
+        }
+        Ok(changes)
+    }
+
+    fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
+        Ok(match (edit, item) {
+            (Edit::Elements(draft), item) => Change::Elements(draft.changes.into(), item.map(|item| item.expiry)),
+            (_, None) => Change::Delete,
+            (Edit::Nothing, Some(Item { expiry: ExpiryChange::Set(ttl), .. })) => Change::Touch(ttl),
+            (Edit::Add(amount), Some(item)) => {
+                Change::Add(Add { amount, ttl: item.expiry.ttl(), replaces_others: true })
+            }
+            (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.expiry),
+            // Many session stores renew like this with every page. A write would undo a log-out on another node.
+            (Edit::Set, Some(Item { value, expiry: ExpiryChange::Set(ttl @ Ttl::Millis(_)) }))
+                if self.holds_only(key, &value)? =>
+            {
+                Change::Touch(ttl)
+            }
+            (_, Some(Item { value: ShownValue::String(string), expiry })) => Change::Set(Value::String(string), expiry),
+            (_, Some(_)) => unreachable!("commands write only strings whole"),
+        })
+    }
+}

@@ -1,0 +1,42 @@
+//! The limits of a transaction, and why its commands fail.
+
+use crate::types::record::Unreadable;
+
+pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
+
+/// Why a command failed. After any error but `WrongType`, the keyspace may hold a part of the command, and must be dropped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyspaceError {
+    WrongType,
+    /// With the value of the limit.
+    OverLimit(Limit, usize),
+    Unreadable(String),
+    /// The commands have used up their [steps](super::Keyspace::with_steps).
+    LongWalk,
+    /// No position is left between two elements of a list.
+    NoPosition,
+}
+
+impl From<Unreadable> for KeyspaceError {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::Unreadable(why)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    KeyBytes,
+    ValueBytes,
+    OpKeys,
+    OpBytes,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct KeyspaceLimits {
+    pub key_bytes: usize,
+    /// Bytes of a string, and of the name or the value of an element.
+    pub value_bytes: usize,
+    /// Changed keys and messages together.
+    pub op_keys: usize,
+    pub op_bytes: usize,
+}

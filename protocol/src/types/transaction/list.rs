@@ -1,0 +1,166 @@
+//! Lists. The name of an element is its *position*, so a walk by name is a walk through the list.
+//!
+//! A position is a path of [`PathStep`]s, as in Logoot (Weiss, Urso and Molli, 2009). A push takes one step, from cluster time:
+//! upwards at the last end, and downwards at the first. So the pushes of different nodes line up by time, and a queue never
+//! returns to the positions that it has popped. An insert takes a step between its neighbours. If there is no room, it
+//! continues the path of the earlier neighbour.
+
+use super::elements::NewElement;
+use super::keyspace::Keyspace;
+use super::limits::{KeyspaceError, Limit, Result};
+use crate::types::record::CollectionType::List;
+use crate::types::record::{Cause, End, Name, NameRange};
+use crate::types::view::Element;
+
+/// Positions are never shortened by a hash, because that would lose their order.
+const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathStep::BYTES * PathStep::BYTES;
+
+/// The ticks before the first push of a millisecond differ by this much from those of the next.
+const TICKS_PER_MS: u64 = 1 << 16;
+/// The tick of the time 0.
+const MIDDLE: u64 = 1 << 63;
+/// How much room an insert leaves beside a neighbour if its other side is free.
+const STRIDE: u64 = 1 << 32;
+
+/// One level of a position. Its bytes have the order of its fields.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct PathStep {
+    tick: u64,
+    /// The [op](Keyspace::for_op) that wrote the element.
+    op_id: u64,
+    /// Orders the pushes of one op, so that those of another node never come between them.
+    index: u32,
+}
+
+impl PathStep {
+    const BYTES: usize = 20;
+
+    fn new(tick: u64, op_id: u64) -> Self {
+        Self { tick, op_id, index: 1 << 31 }
+    }
+
+    fn of(position: &[u8], level: usize) -> Option<Self> {
+        let (tick, rest) = position.get(level * Self::BYTES..)?.split_first_chunk()?;
+        let (op_id, rest) = rest.split_first_chunk()?;
+        let index = u32::from_be_bytes(*rest.first_chunk()?);
+        Some(Self { tick: u64::from_be_bytes(*tick), op_id: u64::from_be_bytes(*op_id), index })
+    }
+
+    fn append_to(self, mut path: Vec<u8>) -> Vec<u8> {
+        path.extend(
+            self.tick.to_be_bytes().into_iter().chain(self.op_id.to_be_bytes()).chain(self.index.to_be_bytes()),
+        );
+        path
+    }
+}
+
+/// Returns a position between two others, unless it would be too long.
+fn between(before: &[u8], after: &[u8], op_id: u64) -> Option<Vec<u8>> {
+    let mut path = Vec::new();
+    let mut is_bounded = true;
+    for level in 0..MAX_POSITION_BYTES / PathStep::BYTES {
+        let low = PathStep::of(before, level);
+        let high = if is_bounded { PathStep::of(after, level) } else { None };
+        let tick = match (low, high) {
+            (None, None) => Some(MIDDLE),
+            (Some(low), None) => low.tick.checked_add(STRIDE),
+            (None, Some(high)) => high.tick.checked_sub(STRIDE),
+            (Some(low), Some(high)) => Some(low.tick.midpoint(high.tick)).filter(|tick| *tick > low.tick),
+        };
+        if let Some(tick) = tick {
+            return Some(PathStep::new(tick, op_id).append_to(path));
+        }
+        path = low?.append_to(path);
+        is_bounded = low == high;
+    }
+    None
+}
+
+impl Keyspace<'_> {
+    pub fn push(&mut self, key: &str, end: End, value: &[u8]) -> Result<()> {
+        let outermost = self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?;
+        let position =
+            self.step_beyond(outermost.and_then(|element| PathStep::of(&element.name, 0)), end).append_to(Vec::new());
+        self.put_at(key, &position, value, Some(Cause::Push(end)))
+    }
+
+    /// Inserts a value beside an element of the list, on the side towards `side`.
+    pub fn insert(&mut self, key: &str, pivot: &Element, side: End, value: &[u8]) -> Result<()> {
+        let outwards = NameRange::of(List).read_from(side).reversed().after(pivot.address.clone());
+        let neighbour = self.elements(key, List, &outwards)?.next().transpose()?;
+        let position = match (neighbour, side) {
+            (None, _) => Some(self.step_beyond(PathStep::of(&pivot.name, 0), side).append_to(Vec::new())),
+            (Some(before), End::First) => between(&before.name, &pivot.name, self.op_id),
+            (Some(after), End::Last) => between(&pivot.name, &after.name, self.op_id),
+        };
+        let position = position.ok_or(KeyspaceError::NoPosition)?;
+        self.put_at(key, &position, value, None)
+    }
+
+    fn step_beyond(&self, outermost: Option<PathStep>, end: End) -> PathStep {
+        let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
+        let new = |tick| PathStep::new(tick, self.op_id);
+        let present = if end == End::First { MIDDLE - elapsed } else { MIDDLE + elapsed };
+        // A step before the present may be one of this op, too: from an insert, or from a push at the other end.
+        let is_reached = |step: &PathStep| if end == End::First { step.tick <= present } else { step.tick >= present };
+        match (outermost.filter(is_reached), end) {
+            (None, _) => new(present),
+            (Some(own), End::First) if own.op_id == self.op_id => {
+                PathStep { index: own.index.saturating_sub(1), ..own }
+            }
+            (Some(own), End::Last) if own.op_id == self.op_id => PathStep { index: own.index.saturating_add(1), ..own },
+            (Some(other), End::First) => new(other.tick.saturating_sub(1)),
+            (Some(other), End::Last) => new(other.tick.saturating_add(1)),
+        }
+    }
+
+    fn put_at(&mut self, key: &str, position: &[u8], value: &[u8], cause: Option<Cause>) -> Result<()> {
+        self.check(Limit::ValueBytes, value.len())?;
+        let is_new = self.write_element(key, List, position, NewElement::written(Some(value), cause))?;
+        debug_assert!(is_new, "positions are unique");
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts had room.
+    fn inserts(most: u64, mut choose: impl FnMut(u64, usize) -> usize) -> u64 {
+        let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| PathStep::new(tick, 0).append_to(Vec::new())));
+        for op_id in 1..=most {
+            let gap = choose(op_id, list.len() - 1);
+            let Some(position) = between(&list[gap], &list[gap + 1], op_id) else { return op_id - 1 };
+            assert!(list[gap] < position && position < list[gap + 1] && position.len() <= MAX_POSITION_BYTES);
+            list.insert(gap + 1, position);
+        }
+        most
+    }
+
+    #[test]
+    fn inserts_beside_one_element_never_run_out() {
+        assert_eq!(inserts(10_000, |_, _| 0), 10_000);
+        assert_eq!(inserts(10_000, |_, gaps| gaps - 1), 10_000);
+    }
+
+    #[test]
+    fn inserts_between_the_last_two_run_out_after_300() {
+        assert!((300..1_000).contains(&inserts(1_000, |_, gaps| gaps / 2)));
+    }
+
+    proptest! {
+        #[test]
+        fn insert_lies_between_its_neighbours(gaps in prop::collection::vec(0..4_usize, 200)) {
+            // Each insert is near the previous one, so the positions grow.
+            let mut at = 0_usize;
+            let near = |op_id: u64, count: usize| {
+                at = (at + gaps[op_id as usize - 1]).saturating_sub(1).min(count - 1);
+                at
+            };
+            prop_assert_eq!(inserts(200, near), 200);
+        }
+    }
+}

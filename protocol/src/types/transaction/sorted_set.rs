@@ -1,0 +1,43 @@
+//! The commands for the scores of sorted sets.
+
+use super::elements::NewElement;
+use super::keyspace::Keyspace;
+use super::limits::Result;
+use crate::types::record::CollectionType::SortedSet;
+use crate::types::record::Score;
+use crate::types::view::ScoreChange;
+use crate::types::write::{ElementEdit, Restart};
+
+/// An increment from or to a greater score writes the whole score, because its part could overflow.
+const MAX_ADDED: f64 = 1e300;
+
+impl Keyspace<'_> {
+    pub fn score(&self, key: &str, member: &[u8]) -> Result<Option<Score>> {
+        Ok(self.element(key, SortedSet, member)?.as_deref().and_then(Score::from_bytes))
+    }
+
+    /// Writes a score, and returns whether the member is new.
+    pub fn put_score(&mut self, key: &str, member: &[u8], score: Score) -> Result<bool> {
+        self.write_element(key, SortedSet, member, NewElement::written(Some(&score.to_bytes()), None))
+    }
+
+    /// Adds to a member's score as much as makes it `sum`. A missing member has the score 0.
+    pub fn raise_score(&mut self, key: &str, member: &[u8], sum: Score) -> Result<()> {
+        let slot = self.find_element(key, SortedSet, member)?;
+        let old = slot.value.as_deref().and_then(Score::from_bytes);
+        let from = old.unwrap_or(Score::ZERO);
+        let raised = |total: i128| ScoreChange::of_total(total).plus(ScoreChange::between(from, sum)).to_total();
+        let edit = match slot.edit {
+            _ if from.get().abs().max(sum.get().abs()) > MAX_ADDED => ElementEdit::Write,
+            None => ElementEdit::Add(raised(0)),
+            Some(ElementEdit::Add(earlier)) => ElementEdit::Add(raised(earlier)),
+            Some(ElementEdit::Restart(earlier)) => {
+                ElementEdit::Restart(Restart { amount: raised(earlier.amount), ..earlier })
+            }
+            Some(ElementEdit::Write) => {
+                ElementEdit::Restart(Restart { base: old.map(ScoreChange::base), amount: raised(0) })
+            }
+        };
+        self.change_element(slot, NewElement { value: Some(sum.to_bytes().into()), edit, cause: None })
+    }
+}

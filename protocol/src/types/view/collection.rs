@@ -1,0 +1,212 @@
+//! Collections: hashes, sets, sorted sets and lists. Each element has a record of its own, with siblings like a key's. So a
+//! command costs what it touches, a removal takes the elements that it had seen, and an element that another node added
+//! meanwhile stays. Elements of an earlier [life](super::life) are hidden.
+
+use std::sync::Arc;
+
+use super::legacy::elements::{self as legacy, LegacyLayer};
+use super::{number, scores};
+use crate::causality::WallMs;
+use crate::types::record::{
+    CollectionType, Key, KeyStates, Name, NameRange, Score, Sibling, Siblings, Tally, Unreadable, Value, join,
+    write_msgpack,
+};
+
+/// A collection as the record of its key describes it. Its methods read the elements from the same state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Collection {
+    pub kind: CollectionType,
+    /// Elements of lives that began earlier are hidden.
+    since: WallMs,
+    /// `None` if the elements must be counted, because of `legacy`.
+    pub(crate) count: Option<u64>,
+    /// How many records of this type the key has, hidden ones and tombstones included.
+    pub(crate) records: u64,
+    pub(crate) legacy: LegacyLayer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Element {
+    pub address: Name,
+    /// In a list, the position.
+    pub name: Arc<[u8]>,
+    /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
+    pub value: Arc<[u8]>,
+}
+
+impl Element {
+    /// Returns the score of a member of a sorted set.
+    pub fn score(&self) -> Score {
+        Score::from_bytes(&self.value).unwrap_or(Score::ZERO)
+    }
+
+    /// Returns the element's address in the [order that clients see](NameRange::in_order).
+    pub fn ordered_address(&self) -> Name {
+        match self.address.kind() {
+            CollectionType::SortedSet => self.address.by_score(self.score()),
+            _ => self.address.clone(),
+        }
+    }
+}
+
+/// The records of a range, each with its element if that is shown.
+pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Result<(Name, Option<Element>), Unreadable>> + 'a>;
+
+impl Collection {
+    /// Returns a collection that shows none of the stored records.
+    pub(crate) fn empty(kind: CollectionType) -> Self {
+        Self::whole(kind, WallMs(0), 0)
+    }
+
+    /// Returns a collection that shows all stored records.
+    pub(super) fn whole(kind: CollectionType, since: WallMs, count: u64) -> Self {
+        Self { kind, since, count: Some(count), records: count, legacy: LegacyLayer::default() }
+    }
+
+    /// Returns the collection of a life, unless the tally shows that it has no element.
+    pub(super) fn stored(kind: CollectionType, since: WallMs, tally: &Tally, legacy: LegacyLayer) -> Option<Self> {
+        let records = tally.records_of(kind);
+        let most = tally.values_since(kind, since) + legacy.len();
+        let is_exact = records == 0 || !(legacy.lies_beneath() || legacy.hides_some_of(since));
+        (most > 0).then_some(Self { kind, since, count: is_exact.then_some(most), records, legacy })
+    }
+
+    pub fn len(&self, key: &str, records: &dyn KeyStates) -> Result<u64, Unreadable> {
+        match self.count {
+            Some(count) => Ok(count),
+            None => self.elements(key, records, &NameRange::of(self.kind)).map(|element| element.and(Ok(1))).sum(),
+        }
+    }
+
+    /// Whether the collection has no element. The record of its key can't always tell.
+    pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
+        match self.count {
+            Some(count) => Ok(count == 0),
+            None => self.legacy.shows_nothing(self.walk(key, records, &NameRange::of(self.kind))),
+        }
+    }
+
+    /// Returns the value of an element.
+    pub fn get(&self, key: &str, records: &dyn KeyStates, name: &[u8]) -> Result<Option<Arc<[u8]>>, Unreadable> {
+        let record =
+            if self.records > 0 { records.element(key, &Name::new(self.kind, name))? } else { Siblings::default() };
+        Ok(self.value(name, &record))
+    }
+
+    /// Iterates over the elements in a range of this collection's type.
+    pub fn elements<'a>(
+        &self,
+        key: &str,
+        records: &'a dyn KeyStates,
+        range: &NameRange,
+    ) -> impl Iterator<Item = Result<Element, Unreadable>> + use<'a> {
+        // After the last element, a store may have many deleted records to skip.
+        let most = self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
+        self.walk(key, records, range).filter_map(|record| record.map(|(_, element)| element).transpose()).take(most)
+    }
+
+    pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
+        if range.is_by_score() && self.records > 0 {
+            return self.walk_by_score(key, records, range);
+        }
+        let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
+        let collection = self.clone();
+        Box::new(join(stored, self.legacy.names_in(range).into_iter(), range.is_reverse).map(move |joined| {
+            let (address, record, name) = joined?;
+            let record = record.unwrap_or_default();
+            let name = name.unwrap_or_else(|| name_of(&address, &record));
+            let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
+            Ok((address.clone(), Some(Element { address, name, value })))
+        }))
+    }
+
+    fn walk_by_score<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
+        let index = if self.legacy.hides_some_of(self.since) {
+            legacy::score_index(records.elements(key, &NameRange::of(self.kind)), range, |sibling| self.shows(sibling))
+        } else {
+            records.elements(key, range)
+        };
+        let collection = self.clone();
+        let key = Key::from(key);
+        Box::new(index.map(move |record| {
+            let (indexed, record) = record?;
+            let Some((score, address)) = indexed.score_and_member() else { return Ok((indexed, None)) };
+            if collection.score(&record) != Some(score) {
+                return Ok((indexed, None));
+            }
+            let record = if address.short().is_some() { record } else { records.element(&key, &address)? };
+            let name = name_of(&address, &record);
+            Ok((indexed, Some(Element { address, name, value: score.to_bytes().into() })))
+        }))
+    }
+
+    /// Encodes a hash or a sorted set as a MessagePack map, and a set or a list as an array.
+    /// Returns `None` if that takes more than `max_bytes`.
+    pub fn to_msgpack(
+        &self,
+        key: &str,
+        records: &dyn KeyStates,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<u8>>, Unreadable> {
+        if self.count.is_some_and(|count| count > max_bytes as u64) {
+            return Ok(None);
+        }
+        let mut items = rmp::encode::ByteBuf::new();
+        let mut count = 0;
+        for element in self.elements(key, records, &NameRange::in_order(self.kind)) {
+            let element = element?;
+            if self.kind != CollectionType::List {
+                write_msgpack(&mut items, &element.name);
+            }
+            match self.kind {
+                CollectionType::Hash | CollectionType::List => write_msgpack(&mut items, &element.value),
+                CollectionType::SortedSet => {
+                    let Ok(()) = rmp::encode::write_f64(&mut items, element.score().get());
+                }
+                CollectionType::Set => {}
+            }
+            count += 1;
+            if items.as_slice().len() > max_bytes {
+                return Ok(None);
+            }
+        }
+        let mut length = rmp::encode::ByteBuf::new();
+        let Ok(_) = match self.kind {
+            CollectionType::Hash | CollectionType::SortedSet => rmp::encode::write_map_len(&mut length, count),
+            CollectionType::Set | CollectionType::List => rmp::encode::write_array_len(&mut length, count),
+        };
+        Ok(Some([length.as_slice(), items.as_slice()].concat()))
+    }
+
+    /// Whether a sibling of an element is a value that is not hidden.
+    pub(crate) fn shows(&self, sibling: &Sibling) -> bool {
+        !sibling.value.is_tombstone() && sibling.meta().since >= self.since && !self.legacy.hides(sibling)
+    }
+
+    fn score(&self, record: &Siblings) -> Option<Score> {
+        scores::score(record, |sibling| self.shows(sibling))
+    }
+
+    /// Returns the value of the element that has this record.
+    pub(crate) fn value(&self, name: &[u8], record: &Siblings) -> Option<Arc<[u8]>> {
+        if self.kind == CollectionType::SortedSet {
+            return Some(self.score(record)?.to_bytes().into());
+        }
+        let shown = record.iter().filter(|sibling| self.shows(sibling));
+        match record.as_slice() {
+            _ if self.legacy.lies_beneath() => self.legacy.value(name, record, shown),
+            [only @ Sibling { value: Value::String(string), .. }] if self.shows(only) => {
+                Some(string.clone().into_bytes())
+            }
+            _ => number::element_value(record, shown, None),
+        }
+    }
+}
+
+/// Returns the whole name of an element that is shown.
+fn name_of(address: &Name, record: &Siblings) -> Arc<[u8]> {
+    match address.short() {
+        Some(name) => name.into(),
+        None => record.iter().find_map(|sibling| sibling.meta().name.clone()).unwrap_or_default(),
+    }
+}

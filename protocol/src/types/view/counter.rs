@@ -1,0 +1,85 @@
+//! Counters: which siblings of a key form one, and its life. [`number`] adds them up.
+
+use super::legacy::forms as legacy;
+use super::life::Life;
+use super::number;
+use super::shown::{KeyValue, Port, ShownValue};
+use crate::types::record::{DataType, Sibling, Siblings, Value};
+
+/// Iterates over the parts that continue a string.
+fn continuing<'a>(key: &'a Siblings, string: &Sibling) -> impl Iterator<Item = &'a Sibling> {
+    key.iter().filter(|sibling| matches!(&sibling.value, Value::Part(part) if part.continues == Some(string.dot)))
+}
+
+/// Whether a sibling is a string on top of which an add has counted.
+pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
+    sibling.value.string().is_some() && continuing(key, sibling).next().is_some()
+}
+
+/// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
+fn base_of(key: &Siblings, port: Port) -> Option<&Sibling> {
+    key.iter().find_map(|sibling| sibling.value.part())?;
+    let numbers = key.iter().filter(|sibling| sibling.value.whole_number().is_some());
+    let counts = |number: &&Sibling| (port == Port::Redis && !number.meta().is_apart) || is_continued(key, number);
+    numbers.filter(counts).max_by_key(|number| number.age())
+}
+
+/// A wrong clock can misplace a string, which must stay in the life of the parts that continue it.
+fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
+    let own = Life::of_plain(string);
+    match continuing(key, string).map(Life::of_head).max_by_key(|part| (part.since, part.written)) {
+        Some(part) => Life { since: part.since, written: own.written.min(part.written), ..own },
+        None => own,
+    }
+}
+
+/// Returns the counter of a key; and its legacy parts as a second one if there is a base, to which they are never added.
+pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
+    if key.parts().next().is_none() {
+        return [None, None];
+    }
+    let base = base_of(key, port);
+    let continued = base_of(key, Port::Http).map(|base| base.dot);
+    let has_base = base.is_some() || key.iter().any(|sibling| number::carried_base(key, sibling).is_some());
+    let life_of = |sibling: &Sibling| match sibling.value {
+        Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
+        Value::Legacy(_) if !has_base => legacy::life_of_part(sibling),
+        _ if Some(sibling.dot) == continued => Some(life_of_continued(key, sibling)),
+        _ => None,
+    };
+    let unknown_base = base.filter(|base| Some(base.dot) != continued);
+    let second = if has_base { counter(key, legacy::life_of_part, None) } else { None };
+    [counter(key, life_of, unknown_base), second]
+}
+
+/// `life_of` returns what a sibling says as a head of this counter. `unknown_base` is a base that no add knew.
+fn counter<'a>(
+    key: &'a Siblings,
+    life_of: impl Fn(&Sibling) -> Option<Life>,
+    unknown_base: Option<&Sibling>,
+) -> Option<KeyValue<'a>> {
+    let own = Life::last(key.iter().filter_map(&life_of))?;
+    let joined = unknown_base.and_then(|base| life_with_base(own, base));
+    let joined_base = joined.and(unknown_base).map(|base| base.dot);
+    let mut members = Vec::new();
+    for sibling in key.iter() {
+        if Some(sibling.dot) == joined_base || life_of(sibling).is_some_and(|life| life.since >= own.since) {
+            members.push(sibling);
+        }
+    }
+    if !members.iter().any(|member| member.value.is_part()) {
+        return None;
+    }
+    let sum = number::sum(key, members.iter().copied(), None);
+    KeyValue::new(Some(ShownValue::Counter(sum)), members, joined.unwrap_or(own))
+}
+
+/// A base that no add knew joins the last life of the parts as a whole, or not at all. So both ports agree on which parts are
+/// hidden.
+fn life_with_base(parts: Life, base: &Sibling) -> Option<Life> {
+    // A touch of both keeps them in one life, whatever the clocks say.
+    let is_touched = base.expiry.is_set() && base.expiry == parts.expiry;
+    let plain = if is_touched { parts } else { Life::of_plain(base) };
+    let both = Life::last([parts, plain].into_iter())?;
+    (both.since == parts.since.min(plain.since)).then_some(both)
+}

@@ -1,0 +1,247 @@
+//! Garbage: the siblings and elements that no reader sees any more, and when a node may remove them.
+//!
+//! A removal must change nothing that readers see. So the newest value of a key stays for as long as an older one, which the
+//! Redis port would show in its place. The heads of a collection never go before its elements.
+
+use super::legacy::clearing::Clearing;
+use super::legacy::{forms as legacy, old_keys};
+use super::shown::{KeyValue, Port};
+use super::{counter, heads, values};
+use crate::causality::{Dot, WallMs};
+use crate::types::record::{
+    CollectionType, Horizon, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, Sibling, Siblings, Tally, Value,
+};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Garbage {
+    /// A sibling of the key.
+    Sibling(Dot),
+    /// The elements and heads of the lives that began before a time.
+    Lives {
+        kind: CollectionType,
+        before: WallMs,
+    },
+    /// The records of elements that have this class of tombstones.
+    Tombstones(CollectionType, RecordClass),
+    Legacy(Clearing),
+}
+
+impl Garbage {
+    /// A node that is cut off may have renewed a collection. It would lose the elements that it did not write since.
+    fn waits_for_all(self) -> bool {
+        matches!(self, Self::Lives { .. })
+    }
+
+    fn takes_element(self, name: &Name, record: &Siblings, sibling: &Sibling) -> bool {
+        match self {
+            Self::Sibling(_) => false,
+            Self::Lives { kind, before } => {
+                let is_value = !sibling.value.is_tombstone() && !name.is_legacy();
+                kind == name.kind() && is_value && sibling.meta().since < before
+            }
+            Self::Tombstones(kind, class) => kind == name.kind() && record.class(name) == Some(class),
+            Self::Legacy(clearing) => clearing.takes_element(name, sibling),
+        }
+    }
+
+    fn takes_from_key(self, key: &Siblings, sibling: &Sibling, tally: &Tally) -> bool {
+        match self {
+            Self::Sibling(dot) => dot == sibling.dot,
+            Self::Lives { kind, before } if sibling.value.collection_type() == Some(kind) => {
+                let has_elements = tally.values_before(kind, before) > 0;
+                match sibling.value {
+                    Value::Legacy(_) => legacy::is_garbage(key, sibling, before, has_elements),
+                    _ => !has_elements && heads::life(key, sibling).is_none_or(|life| life.since < before),
+                }
+            }
+            Self::Lives { .. } | Self::Tombstones(..) => false,
+            Self::Legacy(clearing) => clearing.takes_head(sibling, tally),
+        }
+    }
+}
+
+/// Returns the first removal that a key needs.
+pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
+    let first = if let Some(only) = key.only_value() {
+        Removal { waits_for_all: false, writer: only.dot.origin.node, at: only.expiry.removable_at() }
+    } else if let Some((head, _)) = heads::only_collection(key) {
+        Removal { waits_for_all: true, writer: head.dot.origin.node, at: head.expiry.at.plus(MIN_GRACE_MS) }
+    } else {
+        let newest = key.newest()?.dot;
+        let removals = GarbageSchedule::of(key).items.into_iter().map(|(at, garbage)| {
+            let dot = if let Garbage::Sibling(dot) = garbage { dot } else { newest };
+            Removal { waits_for_all: garbage.waits_for_all(), writer: dot.origin.node, at }
+        });
+        removals.min_by_key(|removal| (removal.at, removal.writer, removal.waits_for_all))?
+    };
+    (first.at < WallMs::NEVER).then_some(first)
+}
+
+/// What may be removed from one key.
+pub struct DueGarbage(Vec<Garbage>);
+
+impl DueGarbage {
+    pub(super) fn of(key: &Siblings, horizon: Horizon) -> Self {
+        let mut due = Vec::new();
+        for (at, garbage) in GarbageSchedule::of(key).items {
+            if at <= horizon.of(garbage.waits_for_all()) {
+                due.push(garbage);
+            }
+        }
+        Self(due)
+    }
+
+    /// Whether elements may be among it.
+    pub fn concerns_elements(&self) -> bool {
+        self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
+    }
+
+    /// Whether the record of an element has siblings that may be removed. Records must be removed in the order of their
+    /// addresses, because a legacy record hides those before it.
+    pub fn has(&self, name: &Name, record: &Siblings) -> bool {
+        record.iter().any(|sibling| self.takes_element(name, record, sibling))
+    }
+
+    pub(crate) fn takes_element(&self, name: &Name, record: &Siblings, sibling: &Sibling) -> bool {
+        self.0.iter().any(|garbage| garbage.takes_element(name, record, sibling))
+    }
+
+    /// Whether a sibling of the key may be removed by an entry that leaves the elements of `tally`.
+    pub(crate) fn takes_from_key(&self, key: &Siblings, sibling: &Sibling, tally: &Tally) -> bool {
+        self.0.iter().any(|garbage| garbage.takes_from_key(key, sibling, tally))
+    }
+}
+
+/// All that may ever be removed from a key, each with the time from which it may.
+struct GarbageSchedule<'a> {
+    key: &'a Siblings,
+    items: Vec<(WallMs, Garbage)>,
+}
+
+impl<'a> GarbageSchedule<'a> {
+    fn of(key: &'a Siblings) -> Self {
+        let mut schedule = Self { key, items: Vec::new() };
+        if !key.has_new_forms() {
+            for (sibling, at) in old_keys::removable(key) {
+                schedule.add(at, Garbage::Sibling(sibling.dot));
+            }
+            return schedule;
+        }
+        let values = values::all(key, Port::Redis, WallMs(0));
+        let leftovers_due = schedule.add_leftovers(&values);
+        for value in &values {
+            schedule.add_value(value, &values, leftovers_due);
+        }
+        for kind in CollectionType::ALL {
+            schedule.add_hidden_lives(kind, &values);
+        }
+        schedule.add_tombstones();
+        schedule
+    }
+
+    fn add(&mut self, at: WallMs, garbage: Garbage) {
+        if at < WallMs::NEVER {
+            self.items.push((at, garbage));
+        }
+    }
+
+    fn add_value(&mut self, value: &KeyValue<'_>, values: &[KeyValue<'_>], leftovers_due: WallMs) {
+        let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age());
+        let mut at = self.due(value);
+        for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
+            // Without the newest plain number, an older one would become the base of the counter.
+            if is_newest || (has_plain_number(value) && has_plain_number(older)) {
+                at = at.max(self.due(older));
+            }
+        }
+        if let Some(collection) = value.collection() {
+            return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
+        }
+        if value.is_counter() {
+            // Without the counter, a string that it continued would be shown.
+            at = at.max(leftovers_due);
+        }
+        for member in &value.members {
+            self.add(at, Garbage::Sibling(member.dot));
+        }
+    }
+
+    /// Returns when a value may be removed. HTTP may show its base and its parts apart, each with its own end.
+    fn due(&self, value: &KeyValue<'_>) -> WallMs {
+        if value.collection().is_some() {
+            return value.life.expiry.at.plus(MIN_GRACE_MS);
+        }
+        let mut due = value.life.expiry.removable_at();
+        if value.is_counter() && value.members.iter().any(|member| self.is_string_of_its_own(member)) {
+            for apart in values::all(self.key, Port::Http, WallMs(0)) {
+                if value.has(apart.newest) {
+                    due = due.max(apart.life.expiry.removable_at());
+                }
+            }
+        }
+        due
+    }
+
+    fn is_string_of_its_own(&self, sibling: &Sibling) -> bool {
+        sibling.value.is_string() && !counter::is_continued(self.key, sibling)
+    }
+
+    /// Adds the siblings of a counter's earlier lives. They go together, or some could join the last. Returns when they do.
+    fn add_leftovers(&mut self, values: &[KeyValue<'_>]) -> WallMs {
+        let leftovers = self.key.values().filter(|sibling| {
+            sibling.value.collection_type().is_none() && !values.iter().any(|value| value.has(sibling))
+        });
+        let mut at = WallMs(0);
+        for leftover in leftovers.clone() {
+            at = at.max(match leftover.expiry.end() {
+                Some(_) => leftover.expiry.removable_at(),
+                None => leftover.meta().written.max(leftover.hlc.wall()).plus(MIN_GRACE_MS),
+            });
+        }
+        for leftover in leftovers {
+            debug_assert!(!self.is_string_of_its_own(leftover), "such a string is a value");
+            self.add(at, Garbage::Sibling(leftover.dot));
+        }
+        at
+    }
+
+    /// Adds the heads and elements of a type that are not part of its value.
+    fn add_hidden_lives(&mut self, kind: CollectionType, values: &[KeyValue<'_>]) {
+        let key = self.key;
+        if let Some(value) = values.iter().find(|value| value.newest.value.collection_type() == Some(kind)) {
+            let before = value.life.since;
+            if key.heads(kind).any(|head| !value.has(head)) || key.tally.values_before(kind, before) > 0 {
+                self.add(before.plus(MIN_GRACE_MS), Garbage::Lives { kind, before });
+            }
+        } else if key.heads(kind).next().is_some() || key.tally.values(kind) > 0 {
+            let at = heads::last_write(key, kind).plus(MIN_GRACE_MS);
+            self.add(at, Garbage::Lives { kind, before: WallMs::NEVER });
+        }
+    }
+
+    /// Adds the tombstones of the elements. Those of the key stay until it has no records of elements.
+    fn add_tombstones(&mut self) {
+        let key = self.key;
+        for &RecordGroup { kind, class, .. } in key.tally.groups() {
+            match class {
+                RecordClass::Dead(at) if !legacy::needs_tombstones(key) => {
+                    self.add(at, Garbage::Tombstones(kind, class))
+                }
+                RecordClass::Legacy(through) => self.add(through, Garbage::Legacy(Clearing { kind, through })),
+                RecordClass::Dead(_) | RecordClass::Live(_) => {}
+            }
+        }
+        if !key.tally.is_empty() {
+            return;
+        }
+        for tombstone in key.iter().filter(|sibling| sibling.value.is_tombstone()) {
+            let resets = tombstone.meta().resets.iter();
+            let needed = resets.map(|reset| if key.has_part_of(reset) { WallMs::NEVER } else { reset.kept_until() });
+            self.add(needed.max().unwrap_or(tombstone.meta().written), Garbage::Sibling(tombstone.dot));
+        }
+    }
+}
+
+fn has_plain_number(value: &KeyValue<'_>) -> bool {
+    value.members.iter().any(|member| member.value.whole_number().is_some())
+}

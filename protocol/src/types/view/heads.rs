@@ -1,0 +1,52 @@
+//! Heads: the siblings that stand for a collection in the record of its key. Every write to the collection replaces them.
+
+use super::collection::Collection;
+use super::legacy::clearing::{cleared_through, is_cleared};
+use super::legacy::elements::LegacyLayer;
+use super::legacy::forms as legacy;
+use super::life::Life;
+use super::shown::{KeyValue, ShownValue};
+use crate::causality::WallMs;
+use crate::types::record::{CollectionType, RecordClass, RecordGroup, Sibling, Siblings, Value};
+
+/// Returns what a head says, unless it does not count.
+pub(super) fn life(key: &Siblings, head: &Sibling) -> Option<Life> {
+    match head.value {
+        Value::Legacy(_) => legacy::life(head),
+        _ if is_cleared(&key.tally, head.value.collection_type()?, head) => None,
+        _ => Some(Life::of_head(head)),
+    }
+}
+
+fn last_life(key: &Siblings, kind: CollectionType) -> Option<Life> {
+    Life::last(key.heads(kind).filter_map(|head| life(key, head)))
+}
+
+/// Returns when a collection of this type was last written or deleted, as far as the key tells.
+pub(super) fn last_write(key: &Siblings, kind: CollectionType) -> WallMs {
+    last_life(key, kind).map(|life| life.written).max(cleared_through(&key.tally, kind)).unwrap_or_default()
+}
+
+fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
+    match head.value {
+        Value::Legacy(_) => last.since == legacy::SINCE,
+        _ => life(key, head).is_some_and(|own| own.since >= last.since),
+    }
+}
+
+/// Returns the collection of a type that a key holds. A head without elements is none.
+pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValue<'_>> {
+    let life = last_life(key, kind)?;
+    let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
+    let collection = Collection::stored(kind, life.since, &key.tally, LegacyLayer::new(&key.tally, kind, &heads))?;
+    KeyValue::new(Some(ShownValue::Collection(collection)), heads, life)
+}
+
+/// Returns the head and the collection of a key that holds one collection and nothing else, as most such keys do.
+pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> {
+    let [head] = key.as_slice() else { return None };
+    let &[RecordGroup { kind, class, count }] = key.tally.groups() else { return None };
+    let since = head.meta().since;
+    let is_whole = matches!(head.value, Value::Head(of) if of == kind) && class == RecordClass::Live(since);
+    is_whole.then(|| (head, Collection::whole(kind, since, count)))
+}

@@ -1,0 +1,123 @@
+//! A key as a whole: what readers see of it, and what totals and indexes know of it.
+
+use super::garbage::{self, DueGarbage};
+use super::key_count::ShownSpan;
+use super::key_event::ShownKey;
+use super::legacy::old_keys;
+use super::shown::{KeyValue, Port, ShownValue};
+use super::{heads, values};
+use crate::causality::WallMs;
+use crate::types::record::{Horizon, KeyStates, Removal, Sibling, Siblings, Unreadable};
+
+/// What totals and indexes need to know about a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeySummary {
+    /// See [`Siblings::value_count`].
+    pub values: usize,
+    pub removal: Option<Removal>,
+    /// Whether a value is [large](crate::types::Value::large_bytes), or was not loaded.
+    pub has_large_value: bool,
+    /// Whether the key needs protocol 4. A write must then know more than the dots that it replaces.
+    pub has_new_forms: bool,
+    /// See [`Siblings::shown_until`].
+    pub shown_until: Option<WallMs>,
+}
+
+impl Siblings {
+    /// Returns what HTTP shows at the cluster time `now`.
+    pub fn show(&self, now: WallMs) -> Siblings<ShownValue> {
+        let Some(only) = self.only_string() else {
+            return Siblings::new(values::on_http(self, now).filter_map(KeyValue::into_sibling).collect());
+        };
+        match ShownValue::of_string(&only.value) {
+            Some(value) if only.expiry.is_live(now) => only.with(value, only.expiry).into(),
+            _ => Siblings::default(),
+        }
+    }
+
+    /// Returns the sum that HTTP shows, if the key has a counter.
+    pub(crate) fn sum(&self, now: WallMs) -> Option<i128> {
+        self.parts().next()?;
+        values::on_http(self, now).find(KeyValue::is_counter)?.number()
+    }
+
+    /// Returns the sibling of a key that holds one value and nothing else, as most keys do.
+    fn only(&self) -> Option<&Sibling> {
+        self.only_value().or_else(|| Some(heads::only_collection(self)?.0))
+    }
+
+    /// Returns the number of values, expired ones included. A counter is one value, and so is a collection.
+    pub fn value_count(&self) -> usize {
+        if self.only().is_some() {
+            1
+        } else if self.has_new_forms() {
+            values::all(self, Port::Http, WallMs(0)).len()
+        } else {
+            old_keys::value_count(self)
+        }
+    }
+
+    pub fn summary(&self) -> KeySummary {
+        let is_large = |sibling: &Sibling| sibling.value.large_bytes().is_some() || !sibling.value.is_loaded();
+        KeySummary {
+            values: self.value_count(),
+            removal: garbage::first_removal(self),
+            has_large_value: self.iter().any(is_large),
+            has_new_forms: self.has_new_forms(),
+            shown_until: self.shown_until(),
+        }
+    }
+
+    /// Returns what may be removed from the key.
+    pub fn garbage(&self, horizon: Horizon) -> DueGarbage {
+        DueGarbage::of(self, horizon)
+    }
+
+    /// Returns the end of a key that holds one value and nothing else; 0 if the key does not exist.
+    pub fn shown_until(&self) -> Option<WallMs> {
+        if self.is_empty() { Some(WallMs(0)) } else { Some(self.only()?.expiry.at) }
+    }
+
+    /// Passes on the times during which the Redis port shows the key. With legacy forms, a key may return after it expired.
+    pub fn each_shown_span(
+        &self,
+        key: &str,
+        records: &dyn KeyStates,
+        mut note: impl FnMut(ShownSpan),
+    ) -> Result<(), Unreadable> {
+        if let Some(end) = self.shown_until() {
+            note(ShownSpan::until(end));
+            return Ok(());
+        }
+        // What is shown changes only when a sibling expires.
+        let mut ends: Vec<_> = self.iter().filter_map(|sibling| sibling.expiry.end()).collect();
+        ends.sort_unstable();
+        ends.dedup();
+        let mut from = WallMs(0);
+        for until in ends.into_iter().map(Some).chain([None]) {
+            if let Some(value) = values::on_redis(self, from, key, records)? {
+                note(ShownSpan { from, until, has_expiry: value.life.expiry.end().is_some() });
+            }
+            from = until.unwrap_or(from);
+        }
+        Ok(())
+    }
+
+    /// Returns the end after which the Redis port never shows the key; 0 if it has no value.
+    pub fn last_end(&self, key: &str, records: &dyn KeyStates) -> Result<WallMs, Unreadable> {
+        let mut end = WallMs(0);
+        self.each_shown_span(key, records, |span| end = span.until.unwrap_or(WallMs::NEVER))?;
+        Ok(end)
+    }
+
+    /// Returns what the Redis port shows just before the key's [`last_end`](Self::last_end).
+    pub fn shown_before(
+        &self,
+        end: WallMs,
+        key: &str,
+        records: &dyn KeyStates,
+    ) -> Result<Option<ShownKey>, Unreadable> {
+        let last = WallMs(end.0.saturating_sub(1));
+        Ok(values::on_redis(self, last, key, records)?.map(ShownKey::of))
+    }
+}

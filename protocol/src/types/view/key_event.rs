@@ -1,0 +1,199 @@
+//! The names of keyspace notifications. An op holds effects and no commands, so an event names what an entry changed in the
+//! value that the Redis port shows.
+
+use std::cmp::Ordering;
+
+use super::collection::Collection;
+use super::shown::{KeyValue, ShownValue};
+use crate::causality::{Dot, Hlc, WallMs};
+use crate::types::record::{Cause, CollectionType, ElementEntry, End, Entry, Expiry, Unreadable, Value};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyEvent {
+    /// The letter of its [flag](super::EventFlags).
+    pub class: u8,
+    pub name: &'static str,
+}
+
+impl KeyEvent {
+    pub const EXPIRED: Self = Self { class: b'x', name: "expired" };
+    const NEW: Self = Self { class: b'n', name: "new" };
+    const DEL: Self = Self { class: b'g', name: "del" };
+    const EXPIRE: Self = Self { class: b'g', name: "expire" };
+    const PERSIST: Self = Self { class: b'g', name: "persist" };
+    const SET: Self = Self { class: b'$', name: "set" };
+    const INCRBY: Self = Self { class: b'$', name: "incrby" };
+    const HINCRBY: Self = Self { class: b'h', name: "hincrby" };
+
+    /// Returns the events for written and for removed elements.
+    fn of_elements(kind: CollectionType) -> [Self; 2] {
+        let (class, names) = match kind {
+            CollectionType::Hash => (b'h', ["hset", "hdel"]),
+            CollectionType::Set => (b's', ["sadd", "srem"]),
+            CollectionType::SortedSet => (b'z', ["zadd", "zrem"]),
+            CollectionType::List => (b'l', ["rpush", "lrem"]),
+        };
+        names.map(|name| Self { class, name })
+    }
+
+    /// Returns the event for an element of a list or a sorted set.
+    fn of_ordered(element: &ElementEntry) -> Self {
+        let kind = element.name.kind();
+        let [written, removed] = Self::of_elements(kind);
+        let name = match (kind, element.cause, &element.value) {
+            (_, Some(Cause::Push(End::First)), _) => "lpush",
+            (CollectionType::List, Some(Cause::Pop(End::First)), _) => "lpop",
+            (CollectionType::List, Some(Cause::Pop(End::Last)), _) => "rpop",
+            (CollectionType::List, Some(Cause::Trim), _) => "ltrim",
+            (_, Some(Cause::Pop(End::First)), _) => "zpopmin",
+            (_, Some(Cause::Pop(End::Last)), _) => "zpopmax",
+            _ if element.is_removal() => removed.name,
+            (_, _, Some(Value::Part(_))) => "zincr",
+            (CollectionType::List, None, _) if element.replaces.is_empty() => "linsert",
+            (CollectionType::List, None, _) => "lset",
+            _ => written.name,
+        };
+        Self { name, ..written }
+    }
+}
+
+/// The value that the Redis port shows of a key, without the bytes of a string.
+pub struct ShownKey {
+    /// `None` for a string.
+    combined: Option<ShownValue>,
+    newest: Dot,
+    members: Vec<Dot>,
+    expiry: Expiry,
+}
+
+impl ShownKey {
+    pub(super) fn of(value: KeyValue<'_>) -> Self {
+        let members = value.members.iter().map(|member| member.dot).collect();
+        Self { newest: value.newest.dot, members, expiry: value.life.expiry, combined: value.combined }
+    }
+
+    fn collection(&self) -> Option<&Collection> {
+        if let Some(ShownValue::Collection(collection)) = &self.combined { Some(collection) } else { None }
+    }
+}
+
+/// An entry of the op `dot`, and what it did to its key.
+pub struct KeyTransition<'a> {
+    pub dot: Dot,
+    pub hlc: Hlc,
+    pub entry: &'a Entry,
+    /// The end of the previous value; `None` if there was none.
+    pub old_end: Option<WallMs>,
+    pub after: Option<ShownKey>,
+}
+
+impl KeyTransition<'_> {
+    /// Returns the events in the order of Redis. `before` reads the previous value, which most entries don't need.
+    pub fn events(
+        &self,
+        before: impl FnOnce(WallMs) -> Result<Option<ShownKey>, Unreadable>,
+    ) -> Result<Vec<KeyEvent>, Unreadable> {
+        let Some(after) = &self.after else { return Ok(Vec::from_iter(self.old_end.map(|_| KeyEvent::DEL))) };
+        let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
+        // A concurrent write may have won.
+        let is_shown = after.members.contains(&self.dot);
+        if is_shown && self.entry.value.as_ref().is_some_and(Value::is_string) {
+            events.push(KeyEvent::SET);
+        } else if is_shown && self.entry.is_add() {
+            events.push(KeyEvent::INCRBY);
+        } else if !self.entry.is_touch() {
+            let before = self.old_end.map(before).transpose()?.flatten();
+            events.extend(self.differences(is_shown, before.as_ref(), after));
+        }
+        // A write that keeps an expiry has it with an older stamp.
+        let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
+        let has_other_end = self.old_end.unwrap_or(WallMs::NEVER) != after.expiry.at;
+        match after.expiry.end() {
+            Some(_) if is_renewed || has_other_end => events.push(KeyEvent::EXPIRE),
+            None if has_other_end && !events.contains(&KeyEvent::SET) => events.push(KeyEvent::PERSIST),
+            _ => {}
+        }
+        Ok(events)
+    }
+
+    /// Returns the events that follow from comparing the values.
+    fn differences(&self, is_shown: bool, before: Option<&ShownKey>, after: &ShownKey) -> Vec<KeyEvent> {
+        if let Some(new) = after.collection() {
+            let old = before.and_then(ShownKey::collection).filter(|old| old.kind == new.kind);
+            return match new.kind.is_ordered() && is_shown {
+                true => self.ordered_events(old.is_some(), new.kind),
+                false => self.element_events(is_shown, old, new),
+            };
+        }
+        match (&after.combined, before) {
+            (None, Some(before)) if before.newest == after.newest => Vec::new(),
+            (None, _) => vec![KeyEvent::SET],
+            (Some(_), Some(before)) if before.combined == after.combined => Vec::new(),
+            (Some(_), _) => vec![KeyEvent::INCRBY],
+        }
+    }
+
+    /// Returns one event for each kind of change in an entry that wrote a head. Writes come first, as when a list is capped.
+    fn ordered_events(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
+        let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
+        let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_removal());
+        let mut events = Vec::new();
+        for event in written.into_iter().chain(removed.into_iter().filter(|_| had_elements)).map(KeyEvent::of_ordered) {
+            if !events.contains(&event) {
+                events.push(event);
+            }
+        }
+        events
+    }
+
+    /// `is_shown` tells whether the entry wrote a head of `new`. If not, it only removes, or is a write that has lost.
+    fn element_events(&self, is_shown: bool, old: Option<&Collection>, new: &Collection) -> Vec<KeyEvent> {
+        let growth = match old {
+            None => Some(Ordering::Greater),
+            Some(old) => new.count.zip(old.count).map(|(new, old)| new.cmp(&old)),
+        };
+        let ElementEffects { increments, assigns, adds, deletes, deletes_many } =
+            ElementEffects::of(self.entry, new.kind, is_shown);
+        let writes_whole = is_shown && matches!(self.entry.value, Some(Value::Legacy(_)));
+        let has_removed = growth == Some(Ordering::Less)
+            || deletes_many
+            || (deletes && (growth.is_none() || increments || assigns || adds));
+        let has_written = assigns
+            || (adds && (growth != Some(Ordering::Equal) || has_removed))
+            || (growth == Some(Ordering::Greater) && !increments)
+            || (writes_whole && !has_removed);
+        let [written, removed] = KeyEvent::of_elements(new.kind);
+        let mut events = Vec::from_iter((old.is_some() && has_removed).then_some(removed));
+        events.extend(has_written.then_some(written));
+        events.extend(increments.then_some(KeyEvent::HINCRBY));
+        events
+    }
+}
+
+/// What an entry does to the elements of one type.
+#[derive(Default)]
+struct ElementEffects {
+    increments: bool,
+    assigns: bool,
+    adds: bool,
+    deletes: bool,
+    /// Whether it deletes elements that it does not name.
+    deletes_many: bool,
+}
+
+impl ElementEffects {
+    fn of(entry: &Entry, kind: CollectionType, is_shown: bool) -> Self {
+        let mut effects = Self::default();
+        for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
+            match element.value {
+                Some(Value::Legacy(_)) => effects.deletes_many = true,
+                Some(Value::Part(_)) => effects.increments = is_shown,
+                Some(Value::String(_)) => effects.assigns = is_shown,
+                Some(Value::Member) => effects.adds = is_shown,
+                None | Some(Value::Tombstone) => effects.deletes = is_shown,
+                Some(_) => {}
+            }
+        }
+        effects
+    }
+}

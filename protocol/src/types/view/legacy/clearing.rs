@@ -1,0 +1,51 @@
+//! Clearings: how release 0.3.0 deletes a collection that is too large for one op. A clearing hides the heads and elements
+//! that were written until its time, seen or not. Later ops remove these, and then the clearing.
+
+use crate::causality::WallMs;
+use crate::types::record::{CollectionType, Name, RecordClass, Sibling, Tally, Value};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Clearing {
+    pub(crate) kind: CollectionType,
+    pub(crate) through: WallMs,
+}
+
+impl Clearing {
+    /// Returns the clearing that hides most of a type.
+    pub(crate) fn latest(tally: &Tally, kind: CollectionType) -> Option<Self> {
+        match tally.groups_of(kind).last()?.class {
+            RecordClass::Legacy(through) => Some(Self { kind, through }),
+            RecordClass::Live(_) | RecordClass::Dead(_) => None,
+        }
+    }
+
+    /// Whether the clearing hides a head or an element of its type. It never hides an old map.
+    pub(crate) fn hides(self, sibling: &Sibling) -> bool {
+        sibling.meta().written <= self.through && !matches!(sibling.value, Value::Legacy(_))
+    }
+
+    /// Whether a sibling in the record `name` is this clearing, or garbage because of it.
+    pub(crate) fn takes_element(self, name: &Name, sibling: &Sibling) -> bool {
+        match name.is_legacy() {
+            _ if name.kind() != self.kind => false,
+            true => sibling.meta().written == self.through,
+            false => self.hides(sibling) && !sibling.value.is_tombstone(),
+        }
+    }
+
+    /// Whether a sibling of the key is garbage. Hidden heads go together with the clearing, which `tally` then lacks.
+    pub(crate) fn takes_head(self, sibling: &Sibling, tally: &Tally) -> bool {
+        let has_gone = Self::latest(tally, self.kind).is_none_or(|latest| latest.through < self.through);
+        sibling.value.collection_type() == Some(self.kind) && self.hides(sibling) && has_gone
+    }
+}
+
+/// Whether any clearing hides a head or an element of this type.
+pub(crate) fn is_cleared(tally: &Tally, kind: CollectionType, sibling: &Sibling) -> bool {
+    Clearing::latest(tally, kind).is_some_and(|clearing| clearing.hides(sibling))
+}
+
+/// Returns the time up to which clearings hide the elements of a type.
+pub(crate) fn cleared_through(tally: &Tally, kind: CollectionType) -> Option<WallMs> {
+    Some(Clearing::latest(tally, kind)?.through)
+}

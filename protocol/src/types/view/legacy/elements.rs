@@ -1,0 +1,134 @@
+//! The elements of a collection that lie over an old map, or under a clearing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::clearing::Clearing;
+use super::forms::merged_map;
+use crate::causality::{Hlc, WallMs};
+use crate::types::record::{
+    CollectionType, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable, whole_number,
+};
+use crate::types::view::number::{self, WrittenNumber};
+use crate::types::view::scores;
+
+/// A collection in which a clearing hides so many records before the first element is taken to have one.
+const MAX_SKIPPED_RECORDS: usize = 1_000;
+
+/// What earlier releases left of a collection. Most have nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LegacyLayer {
+    clearing: Option<Clearing>,
+    map: Option<Arc<Map>>,
+}
+
+impl LegacyLayer {
+    pub(crate) fn new(tally: &Tally, kind: CollectionType, heads: &[&Sibling]) -> Self {
+        Self { clearing: Clearing::latest(tally, kind), map: merged_map(heads.iter().copied()) }
+    }
+
+    /// Returns the number of elements that the layer has in itself. Records may replace them.
+    pub(crate) fn len(&self) -> u64 {
+        self.map.as_ref().map_or(0, |map| map.len() as u64)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.map.as_ref().map_or(0, |map| map.memory_bytes())
+    }
+
+    /// Whether the records replace or remove elements of the layer.
+    pub(crate) fn lies_beneath(&self) -> bool {
+        self.map.is_some()
+    }
+
+    /// Whether the layer may hide elements of a life that began then.
+    pub(crate) fn hides_some_of(&self, since: WallMs) -> bool {
+        self.clearing.is_some_and(|clearing| clearing.through >= since)
+    }
+
+    pub(crate) fn hides(&self, sibling: &Sibling) -> bool {
+        self.clearing.is_some_and(|clearing| clearing.hides(sibling))
+    }
+
+    /// Whether a walk shows no element.
+    pub(crate) fn shows_nothing<T>(
+        &self,
+        walk: impl Iterator<Item = Result<(Name, Option<T>), Unreadable>>,
+    ) -> Result<bool, Unreadable> {
+        for (skipped, record) in walk.enumerate() {
+            if record?.1.is_some() || (self.map.is_none() && skipped >= MAX_SKIPPED_RECORDS) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the addresses and names of the layer's own elements in a range, in its order.
+    pub(crate) fn names_in(&self, range: &NameRange) -> Vec<(Name, Arc<[u8]>)> {
+        self.map.as_ref().map(|map| map.names_in(range)).unwrap_or_default()
+    }
+
+    fn field(&self, name: &[u8]) -> Option<&Field> {
+        self.map.as_ref()?.field(name)
+    }
+
+    /// Returns the value of a field of a hash, from the shown siblings of its record and from the map. The newer stamp wins.
+    pub(crate) fn value<'a>(
+        &self,
+        name: &[u8],
+        record: &Siblings,
+        shown: impl Iterator<Item = &'a Sibling> + Clone,
+    ) -> Option<Arc<[u8]>> {
+        let unreplaced = self.field(name).filter(|field| record.is_empty() || replaced_through(record) < field.stamp);
+        let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
+        let Some(value) = value else {
+            // A mark deletes older values.
+            let unmarked = shown.filter(|sibling| sibling.value.is_part() || sibling.hlc >= *stamp);
+            return number::element_value(record, unmarked, None);
+        };
+        let base = whole_number(value).map(|number| WrittenNumber { hlc: *stamp, dot: None, number });
+        if shown.clone().any(|sibling| sibling.hlc >= *stamp) {
+            number::element_value(record, shown, base)
+        } else if base.is_some() {
+            Some(number::sum(record, shown, base).to_string().as_bytes().into())
+        } else {
+            Some(value.clone())
+        }
+    }
+
+    /// Returns the [stamp](crate::types::Meta::over) for the next sibling of a field. `overwritten` is the clock reading of a
+    /// write or a removal; an increment has none.
+    pub(crate) fn stamp_over(&self, name: &[u8], record: &Siblings, overwritten: Option<Hlc>) -> Hlc {
+        match overwritten {
+            _ if self.map.is_none() => Hlc(0),
+            None => replaced_through(record),
+            Some(hlc) => replaced_through(record).max(hlc).max(self.field(name).map_or(Hlc(0), |field| field.stamp)),
+        }
+    }
+}
+
+/// Returns the stamp up to which a record has replaced its field in old maps.
+fn replaced_through(record: &Siblings) -> Hlc {
+    record.iter().map(|sibling| sibling.meta().over).max().unwrap_or_default()
+}
+
+/// Builds a range of the score index in memory. The stored one lacks a score of which a clearing hides a part.
+pub(crate) fn score_index<'a>(
+    members: ElementRecords<'a>,
+    range: &NameRange,
+    is_shown: impl Fn(&Sibling) -> bool,
+) -> ElementRecords<'a> {
+    let mut sorted = BTreeMap::new();
+    for record in members {
+        let (member, record) = match record {
+            Ok(record) => record,
+            Err(error) => return Box::new(std::iter::once(Err(error))),
+        };
+        let Some(score) = scores::score(&record, &is_shown) else { continue };
+        let address = member.by_score(score);
+        if range.contains(&address) {
+            sorted.insert(address, scores::for_index(&member, &record));
+        }
+    }
+    if range.is_reverse { Box::new(sorted.into_iter().rev().map(Ok)) } else { Box::new(sorted.into_iter().map(Ok)) }
+}

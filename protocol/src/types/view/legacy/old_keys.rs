@@ -1,0 +1,73 @@
+//! Keys without new forms: strings, old parts and old maps. Each sibling expires by itself.
+
+use super::elements::LegacyLayer;
+use super::forms::{self, SINCE, has_fields, old_map, old_part};
+use crate::causality::{Hlc, WallMs};
+use crate::types::record::CollectionType::Hash;
+use crate::types::record::{Expiry, LegacyValue, Sibling, Siblings, Value};
+use crate::types::view::collection::Collection;
+use crate::types::view::life::Life;
+use crate::types::view::shown::{KeyValue, ShownValue};
+
+/// Returns the expiry that holds for a sibling.
+pub(crate) fn expiry_of(key: &Siblings, sibling: &Sibling) -> Expiry {
+    let inherited = match &sibling.value {
+        // One node may count while another sets the expiry.
+        Value::Legacy(LegacyValue::Part(_)) if !sibling.expiry.is_set() => key.parts().map(|part| part.expiry).max(),
+        // Marks last as long as the other maps, or deleted fields would come back.
+        Value::Legacy(LegacyValue::Map(map)) if map.is_empty() => {
+            key.iter().filter(|other| has_fields(&other.value)).map(|other| other.expiry).reduce(Expiry::last_to_end)
+        }
+        _ => None,
+    };
+    inherited.unwrap_or(sibling.expiry)
+}
+
+pub(crate) fn unexpired(key: &Siblings, now: WallMs) -> impl Iterator<Item = &Sibling> + Clone {
+    key.iter().filter(move |sibling| expiry_of(key, sibling).is_live(now))
+}
+
+pub(crate) fn counter(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
+    let parts: Vec<_> = unexpired(key, now).filter(|sibling| sibling.value.is_part()).collect();
+    let sum = parts.iter().filter_map(|part| old_part(&part.value)).fold(0, i128::wrapping_add);
+    value_of(key, parts, ShownValue::Counter(sum))
+}
+
+pub(crate) fn hash(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
+    let maps: Vec<_> = unexpired(key, now).filter(|sibling| old_map(&sibling.value).is_some()).collect();
+    let hash = Collection::stored(Hash, SINCE, &key.tally, LegacyLayer::new(&key.tally, Hash, &maps))?;
+    value_of(key, maps, ShownValue::Collection(hash))
+}
+
+/// The value has the latest end of its members.
+fn value_of<'a>(key: &Siblings, members: Vec<&'a Sibling>, shown: ShownValue) -> Option<KeyValue<'a>> {
+    let expiry = members.iter().map(|member| expiry_of(key, member)).reduce(Expiry::last_to_end)?;
+    let written = members.iter().copied().filter_map(forms::life).map(|life| life.written).max()?;
+    KeyValue::new(Some(shown), members, Life { since: SINCE, written, expiry })
+}
+
+/// Counts as the stored totals of release 0.2.0 do: all parts are one value, and so are all maps.
+pub(crate) fn value_count(key: &Siblings) -> usize {
+    let parts = key.parts().count();
+    let maps = key.heads(Hash).count();
+    key.len() - parts - maps + parts.min(1) + maps.min(1)
+}
+
+/// Iterates over the siblings, each with the time from which it may be removed. The newest string stays for as long as the
+/// others.
+pub(crate) fn removable(key: &Siblings) -> impl Iterator<Item = (&Sibling, WallMs)> {
+    let own_time = |sibling| expiry_of(key, sibling).removable_at();
+    let last = key.iter().map(own_time).max().unwrap_or_default();
+    let newest = key.newest().map(|newest| newest.dot);
+    key.iter().map(move |sibling| {
+        let is_newest_string = Some(sibling.dot) == newest && sibling.value.is_string();
+        (sibling, if is_newest_string { last } else { own_time(sibling) })
+    })
+}
+
+/// Returns the expiry of the first head over old forms. It must win against theirs, so that the end stays as it was shown.
+pub(crate) fn kept_expiry(value: &KeyValue<'_>) -> Expiry {
+    let shown = value.life.expiry;
+    let newest = value.members.iter().map(|member| member.expiry).fold(shown, Expiry::max);
+    if newest == shown { shown } else { Expiry { stamp: Hlc(newest.stamp.0.saturating_add(1)), ..shown } }
+}

@@ -1,0 +1,37 @@
+//! What readers see of records.
+//!
+//! | type | stored | shown |
+//! |---|---|---|
+//! | string | a sibling for each concurrent write | each sibling |
+//! | [`counter`] | a *part* for each origin that added | the [sum](number), less the resets |
+//! | [`collection`] | a [*head*](heads) for each concurrent write, and a record for each element | the elements |
+//!
+//! [`values`] sorts the siblings of a key into values, [`life`] gives each one end, and [`garbage`] says when it may be
+//! removed. [`key`] has the questions that other modules ask of a key.
+
+mod collection;
+mod counter;
+mod event_flags;
+mod garbage;
+pub(super) mod heads;
+mod key;
+mod key_count;
+mod key_event;
+pub(super) mod legacy;
+mod life;
+mod number;
+mod scores;
+mod shown;
+pub(super) mod values;
+
+pub(super) use collection::Walk;
+pub use collection::{Collection, Element};
+pub use event_flags::EventFlags;
+pub use garbage::DueGarbage;
+pub use key::KeySummary;
+pub use key_count::{KeyCount, KeyCounts, ShownSpan};
+pub use key_event::{KeyEvent, KeyTransition, ShownKey};
+pub(super) use scores::ScoreChange;
+pub use scores::score_index_changes;
+pub use shown::ShownValue;
+pub(super) use shown::{KeyValue, Port};

@@ -1,0 +1,173 @@
+//! Scores. The record of a member holds its score as the record of a field holds a number: the newest written score,
+//! plus a [part](crate::types::Part) for each origin that added.
+//!
+//! Rounding must not depend on the order of additions, and one node must get the scores of Redis. So a part holds by how much
+//! its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
+//!
+//! The *score index* orders the members. It is local, like the [tally](crate::types::Tally): whoever stores the record of a
+//! member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's record
+//! can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
+
+use std::collections::BTreeMap;
+
+use super::number::{WrittenNumber, carried_base, undone};
+use crate::types::record::CollectionType::SortedSet;
+use crate::types::record::{Meta, Name, Score, Sibling, Siblings, Value};
+
+/// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
+/// terms don't overlap, and the least comes first.
+#[derive(Default)]
+struct ExactSum(Vec<f64>);
+
+impl ExactSum {
+    fn add(&mut self, mut term: f64) {
+        self.0.retain_mut(|other| {
+            let sum = term + *other;
+            let rest = sum - term;
+            (term, *other) = (sum, (term - (sum - rest)) + (*other - rest));
+            *other != 0.0
+        });
+        self.0.push(term);
+    }
+
+    fn rounded(&self) -> f64 {
+        self.0.iter().sum()
+    }
+}
+
+/// By how much an origin has changed a score: the exact sum of the two fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ScoreChange {
+    high: f64,
+    low: f64,
+}
+
+impl ScoreChange {
+    pub(crate) fn between(old: Score, new: Score) -> Self {
+        Self { high: new.get(), low: -old.get() }
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        let mut sum = ExactSum::default();
+        self.add_to(&mut sum);
+        other.add_to(&mut sum);
+        let high = sum.rounded();
+        sum.add(-high);
+        Self { high, low: sum.rounded() }
+    }
+
+    fn negated(self) -> Self {
+        Self { high: -self.high, low: -self.low }
+    }
+
+    fn add_to(self, sum: &mut ExactSum) {
+        sum.add(self.high);
+        sum.add(self.low);
+    }
+
+    /// Reads the total of a part or of a reset. Their format has no tag for scores: only the address of the record tells.
+    pub(crate) fn of_total(total: i128) -> Self {
+        Self { high: f64::from_bits((total >> 64) as u64), low: f64::from_bits(total as u64) }
+    }
+
+    pub(crate) fn to_total(self) -> i128 {
+        (u128::from(self.high.to_bits()) << 64 | u128::from(self.low.to_bits())).cast_signed()
+    }
+
+    /// Returns a score as the base of a part.
+    pub(crate) fn base(score: Score) -> i64 {
+        score.get().to_bits().cast_signed()
+    }
+}
+
+/// Returns the score that the siblings for which `counts` holds give to a member.
+pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Option<Score> {
+    if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
+        return counts(only).then_some(*score);
+    }
+    let mut counted: Vec<_> = record.values().filter(|sibling| counts(sibling)).collect();
+    if counted.is_empty() {
+        return None;
+    }
+    // The order of arrival differs from node to node.
+    counted.sort_unstable_by_key(|sibling| sibling.dot);
+    let mut sum = ExactSum::default();
+    let mut newest = None;
+    for sibling in counted {
+        if let Value::Score(score) = sibling.value {
+            let number = ScoreChange::base(score);
+            newest = newest.max(Some(WrittenNumber { hlc: sibling.hlc, dot: Some(sibling.dot), number }));
+        } else if let Some(part) = sibling.value.part() {
+            ScoreChange::of_total(part.total).add_to(&mut sum);
+            if let Some(total) = undone(record, sibling.dot, part) {
+                ScoreChange::of_total(total).negated().add_to(&mut sum);
+            }
+            newest = newest.max(carried_base(record, sibling));
+        }
+    }
+    let base = newest.map_or(0.0, |base| f64::from_bits(base.number.cast_unsigned()));
+    sum.add(base);
+    // With an infinite base, the sum is NaN.
+    Some(Score::new(sum.rounded()).or(Score::new(base)).unwrap_or(Score::ZERO))
+}
+
+/// Lists a member in `index` once for each life in its record, with `listed` as the record there.
+fn list(index: &mut BTreeMap<Name, Siblings>, member: &Name, record: &Siblings, listed: &Siblings) {
+    let lives = record.values().map(|sibling| sibling.meta().since);
+    for (at, life) in lives.clone().enumerate() {
+        let is_repeated = lives.clone().take(at).any(|earlier| earlier == life);
+        if !is_repeated && let Some(score) = score(record, |sibling| sibling.meta().since >= life) {
+            index.insert(member.by_score(score), listed.clone());
+        }
+    }
+}
+
+/// Returns a record as the score index has it: without a long name.
+pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
+    if member.short().is_some() {
+        return record.clone();
+    }
+    let mut siblings = record.as_slice().to_vec();
+    for sibling in &mut siblings {
+        sibling.meta = Meta { name: None, ..sibling.meta().clone() }.shared();
+    }
+    record.with(siblings)
+}
+
+/// Returns the records of the score index that change with the record of an element, in order. An empty record is removed.
+pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> BTreeMap<Name, Siblings> {
+    let mut changes = BTreeMap::new();
+    if name.kind() == SortedSet && !name.is_legacy() {
+        list(&mut changes, name, before, &Siblings::default());
+        list(&mut changes, name, after, &for_index(name, after));
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn number() -> impl Strategy<Value = f64> {
+        let scaled = (-1e3..1e3, -30..30).prop_map(|(digits, power): (f64, i32)| digits * 10_f64.powi(power));
+        prop_oneof![scaled, (-9..9).prop_map(f64::from), (-9..9).prop_map(|tenths| f64::from(tenths) / 10.0)]
+    }
+
+    proptest! {
+        #[test]
+        fn base_and_part_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
+            let (mut score, mut total) = (base, 0);
+            for amount in amounts {
+                let change = ScoreChange::default().plus(ScoreChange { high: score + amount, low: -score });
+                score += amount;
+                total = ScoreChange::of_total(total).plus(change).to_total();
+                let mut sum = ExactSum::default();
+                ScoreChange::of_total(total).add_to(&mut sum);
+                sum.add(base);
+                prop_assert_eq!(sum.rounded(), score);
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The values of a key, as clients see them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::collection::Collection;
+use super::life::Life;
+use crate::causality::WallMs;
+use crate::types::record::{ByteString, DataType, Sibling, Value};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShownValue {
+    String(ByteString),
+    Counter(i128),
+    Collection(Collection),
+}
+
+impl ShownValue {
+    /// Returns what readers see of a string. Other values mean nothing without their siblings.
+    pub fn of_string(value: &Value) -> Option<Self> {
+        assert!(value.is_loaded(), "readers load all values");
+        value.string().cloned().map(Self::String)
+    }
+
+    pub fn data_type(&self) -> DataType {
+        match self {
+            Self::String(_) => DataType::String,
+            Self::Counter(_) => DataType::Counter,
+            Self::Collection(collection) => DataType::Collection(collection.kind),
+        }
+    }
+
+    /// Returns the bytes of a string, or a counter in decimal digits. A collection has none: its elements must be read.
+    pub fn bytes(&self) -> Cow<'_, [u8]> {
+        match self {
+            Self::String(string) => Cow::Borrowed(string.as_bytes()),
+            Self::Counter(sum) => Cow::Owned(sum.to_string().into_bytes()),
+            Self::Collection(_) => Cow::default(),
+        }
+    }
+
+    /// Returns the [bytes](Self::bytes), if they are text.
+    pub fn text(&self) -> Option<Arc<str>> {
+        match self {
+            Self::String(ByteString::Text(text)) => Some(text.clone()),
+            Self::Counter(sum) => Some(sum.to_string().into()),
+            Self::String(ByteString::Binary(_)) | Self::Collection(_) => None,
+        }
+    }
+
+    /// Returns how many bytes the value counts for limits of memory.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::String(string) => string.as_bytes().len(),
+            Self::Counter(sum) => size_of_val(sum),
+            Self::Collection(collection) => collection.legacy.memory_bytes(),
+        }
+    }
+}
+
+/// The two ports differ in which strings are the base of a counter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Port {
+    Http,
+    Redis,
+}
+
+/// One value of a key, which may have expired.
+pub(crate) struct KeyValue<'a> {
+    /// `None` for a string, which may not be loaded.
+    pub(crate) combined: Option<ShownValue>,
+    /// The siblings that form the value, in order of arrival.
+    pub(crate) members: Vec<&'a Sibling>,
+    /// The newest of them that is no renewal.
+    pub(crate) newest: &'a Sibling,
+    pub(crate) life: Life,
+}
+
+impl<'a> KeyValue<'a> {
+    pub(crate) fn new(combined: Option<ShownValue>, members: Vec<&'a Sibling>, life: Life) -> Option<Self> {
+        let newest = *members.iter().max_by_key(|member| (!member.value.is_renewal(), member.age()))?;
+        Some(Self { combined, members, newest, life })
+    }
+
+    pub(crate) fn has(&self, sibling: &Sibling) -> bool {
+        self.members.iter().any(|member| member.dot == sibling.dot)
+    }
+
+    pub(crate) fn is_live(&self, now: WallMs) -> bool {
+        self.life.expiry.is_live(now)
+    }
+
+    /// Returns the value of a counter, or of a string that is a whole number.
+    pub(crate) fn number(&self) -> Option<i128> {
+        match &self.combined {
+            Some(ShownValue::Counter(sum)) => Some(*sum),
+            Some(_) => None,
+            None => self.newest.value.whole_number().map(Into::into),
+        }
+    }
+
+    pub(crate) fn is_counter(&self) -> bool {
+        matches!(self.combined, Some(ShownValue::Counter(_)))
+    }
+
+    pub(crate) fn collection(&self) -> Option<&Collection> {
+        if let Some(ShownValue::Collection(collection)) = &self.combined { Some(collection) } else { None }
+    }
+
+    pub(crate) fn into_shown(self) -> Option<ShownValue> {
+        self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
+    }
+
+    /// Returns one sibling that stands for all members: with the dot of the newest, and the latest arrival.
+    pub(super) fn into_sibling(self) -> Option<Sibling<ShownValue>> {
+        let written = self.members.iter().filter(|member| !member.value.is_renewal());
+        let arrival = written.map(|member| member.arrival).max().unwrap_or(0);
+        let Self { newest, life, .. } = self;
+        Some(Sibling { arrival, ..newest.with(self.into_shown()?, life.expiry) })
+    }
+}

@@ -1,0 +1,70 @@
+//! Sorts the siblings of a key into values. A key may hold values of several types.
+
+use super::legacy::old_keys;
+use super::life::Life;
+use super::shown::{KeyValue, Port, ShownValue};
+use super::{counter, heads};
+use crate::causality::WallMs;
+use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
+
+/// Returns the values of a key, expired ones included. Only legacy forms depend on `now`.
+pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
+    if let Some((head, collection)) = heads::only_collection(siblings) {
+        let combined = Some(ShownValue::Collection(collection));
+        return vec![KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) }];
+    }
+    let mut values = Vec::with_capacity(1);
+    if siblings.has_new_forms() {
+        values.extend(counter::counters(siblings, port).into_iter().flatten());
+        for kind in CollectionType::ALL {
+            values.extend(heads::collection(siblings, kind));
+        }
+    } else {
+        values.extend(old_keys::counter(siblings, now));
+        values.extend(old_keys::hash(siblings, now));
+    }
+    let has_counter = values.iter().any(KeyValue::is_counter);
+    for string in siblings.iter().filter(|sibling| sibling.value.is_string()) {
+        let is_base =
+            has_counter && (counter::is_continued(siblings, string) || values.iter().any(|value| value.has(string)));
+        if !is_base {
+            values.extend(KeyValue::new(None, vec![string], Life::of_plain(string)));
+        }
+    }
+    values
+}
+
+/// Like [`all`], but without collections of which only their elements tell that they are empty.
+pub(crate) fn present<'a>(
+    siblings: &'a Siblings,
+    port: Port,
+    now: WallMs,
+    key: &str,
+    records: &dyn KeyStates,
+) -> Result<Vec<KeyValue<'a>>, Unreadable> {
+    let mut values = all(siblings, port, now);
+    for index in (0..values.len()).rev() {
+        if let Some(collection) = values[index].collection()
+            && collection.is_empty(key, records)?
+        {
+            values.remove(index);
+        }
+    }
+    Ok(values)
+}
+
+/// Iterates over the values that HTTP shows.
+pub(crate) fn on_http(siblings: &Siblings, now: WallMs) -> impl Iterator<Item = KeyValue<'_>> {
+    all(siblings, Port::Http, now).into_iter().filter(move |value| value.is_live(now))
+}
+
+/// Returns what the Redis port shows: the newest value, and nothing if that has expired.
+pub(crate) fn on_redis<'a>(
+    siblings: &'a Siblings,
+    now: WallMs,
+    key: &str,
+    records: &dyn KeyStates,
+) -> Result<Option<KeyValue<'a>>, Unreadable> {
+    let values = present(siblings, Port::Redis, now, key, records)?;
+    Ok(values.into_iter().max_by_key(|value| value.newest.age()).filter(|value| value.is_live(now)))
+}

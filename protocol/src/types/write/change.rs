@@ -1,0 +1,187 @@
+//! What a client asks to do with a key.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::causality::WallMs;
+use crate::types::record::{
+    Cause, CollectionType, Expiry, Key, MinProtocol, Name, Siblings, Ttl, Unreadable, Value, whole_number,
+};
+use crate::types::view::Collection;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Writes a string.
+    Set(Value, ExpiryChange),
+    Delete,
+    /// Gives the live values another expiry.
+    Touch(Ttl),
+    Add(Add),
+    /// Begins the key anew, as a counter.
+    Restart(Restart, ExpiryChange),
+    /// Changes a collection. It has no expiry if no element is left. Valid only for the state that its transaction read.
+    Elements(Box<ElementChanges>, Option<ExpiryChange>),
+    /// Deletes what is [garbage](Siblings::garbage) at the node's horizon: among the key's siblings, and among
+    /// these elements. Only the node itself asks for this.
+    RemoveExpired(Vec<Name>),
+}
+
+/// Which expiry a written value gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpiryChange {
+    /// A new one, counted from the write.
+    Set(Ttl),
+    /// That of an earlier value.
+    Keep(Expiry),
+}
+
+impl ExpiryChange {
+    pub const UNLIMITED: Self = Self::Keep(Expiry::UNSET);
+
+    /// Returns the new time to live, unless the value keeps an expiry.
+    pub(crate) fn ttl(self) -> Option<Ttl> {
+        if let Self::Set(ttl) = self { Some(ttl) } else { None }
+    }
+
+    /// Returns when a value that is written at `now` expires, if it ever does.
+    pub fn end(self, now: WallMs) -> Option<WallMs> {
+        match self {
+            Self::Set(Ttl::Millis(ms)) => Some(WallMs(now.0 + ms)),
+            Self::Set(Ttl::Unlimited) => None,
+            Self::Keep(expiry) => expiry.end(),
+        }
+    }
+}
+
+impl Change {
+    /// Returns the oldest protocol that has a form for the change.
+    pub fn min_protocol(&self) -> MinProtocol {
+        match self {
+            Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
+            Self::Set(value, ExpiryChange::Set(Ttl::Millis(_))) => value.min_protocol().max(MinProtocol::V3),
+            Self::Set(value, ExpiryChange::Keep(expiry)) => value.min_protocol().max(expiry.min_protocol()),
+            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => MinProtocol::V4,
+            Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
+            Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
+        }
+    }
+
+    /// Whether the change only deletes a key or elements.
+    pub fn only_removes(&self) -> bool {
+        match self {
+            Self::Delete | Self::RemoveExpired(_) => true,
+            Self::Elements(changes, None | Some(ExpiryChange::Keep(_))) => {
+                changes.elements.values().all(|element| element.value.is_none())
+            }
+            Self::Elements(..) | Self::Set(..) | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => false,
+        }
+    }
+
+    pub fn value(&self) -> Option<&Value> {
+        if let Self::Set(value, _) = self { Some(value) } else { None }
+    }
+
+    /// Returns how many bytes the change counts for limits of memory and disk.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Set(value, _) => value.size(),
+            Self::Elements(changes, _) => changes.bytes,
+            Self::RemoveExpired(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
+            Self::Delete | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => 0,
+        }
+    }
+}
+
+/// A write without a time to live, or a delete.
+impl From<Option<Value>> for Change {
+    fn from(value: Option<Value>) -> Self {
+        value.map_or(Self::Delete, |value| Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)))
+    }
+}
+
+/// An addition to a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Add {
+    pub amount: i128,
+    /// `None` keeps the counter's expiry.
+    pub ttl: Option<Ttl>,
+    /// Whether the add continues what the Redis port shows, and replaces other values. If not, a live one refuses it.
+    pub replaces_others: bool,
+}
+
+impl Add {
+    /// Returns an add that values of other types refuse.
+    pub fn new(amount: i64, ttl: Option<Ttl>) -> Self {
+        Self { amount: amount.into(), ttl, replaces_others: false }
+    }
+}
+
+/// A write or a delete that is followed by adds in the same op.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restart {
+    /// The written number; `None` after a delete.
+    pub base: Option<i64>,
+    pub amount: i128,
+}
+
+impl Restart {
+    /// Returns the restart that adds to `old`, which must be nothing or a whole number.
+    pub(crate) fn on(old: Option<&[u8]>, amount: i128) -> Self {
+        Self { base: old.and_then(whole_number), amount }
+    }
+
+    pub(crate) fn plus(self, more: i128) -> Self {
+        Self { amount: self.amount + more, ..self }
+    }
+
+    pub(crate) fn sum(self) -> i128 {
+        self.amount + i128::from(self.base.unwrap_or(0))
+    }
+}
+
+/// What a transaction did to a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElementChanges {
+    pub(crate) kind: CollectionType,
+    /// The collection that the transaction continues. `None`: it began the key anew.
+    pub(crate) continued: Option<Collection>,
+    pub(crate) elements: BTreeMap<Name, ElementChange>,
+    /// About their size in an op.
+    pub(crate) bytes: usize,
+    /// The limit of a value, which holds for a whole hash in its [legacy form](super::legacy).
+    pub(crate) max_value_bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ElementChange {
+    pub(crate) name: Arc<[u8]>,
+    /// The value afterwards.
+    pub(crate) value: Option<Arc<[u8]>>,
+    pub(crate) edit: ElementEdit,
+    pub(crate) cause: Option<Cause>,
+    /// The record before the transaction.
+    pub(crate) stored: Siblings,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ElementEdit {
+    /// A write or a removal.
+    Write,
+    Add(i128),
+    Restart(Restart),
+}
+
+/// Why a change can't become an entry.
+pub(crate) enum ChangeError {
+    /// An add met a live value of another type under this key.
+    NotACounter(Key),
+    /// With the limit.
+    LegacyHashTooLarge(usize),
+    Unreadable(Unreadable),
+}
+
+impl From<Unreadable> for ChangeError {
+    fn from(error: Unreadable) -> Self {
+        Self::Unreadable(error)
+    }
+}

@@ -1,0 +1,140 @@
+//! Writes the elements that a transaction changed, and the head of their collection.
+
+use std::sync::Arc;
+
+use super::builder::{EntryBuilder, PreparedEntry};
+use super::change::{ElementChange, ElementChanges, ElementEdit, ExpiryChange};
+use super::legacy;
+use super::next_op::{NextOp, Replacement};
+use super::removal::remove_collections;
+use crate::causality::Hlc;
+use crate::types::record::{
+    CollectionType, ElementEntry, Expiry, Meta, Name, Part, Score, Sibling, Siblings, Unreadable, Value,
+};
+use crate::types::view::{Collection, KeyValue, ScoreChange};
+
+/// Writes a collection that has elements afterwards.
+pub(super) fn write(
+    mut entry: EntryBuilder<'_>,
+    changes: ElementChanges,
+    expiry: ExpiryChange,
+) -> Result<PreparedEntry, Unreadable> {
+    let kind = changes.kind;
+    let Some(value) = entry.value_on_redis()?.filter(|_| changes.continued.is_some()) else {
+        let times = begin_life(&mut entry, changes)?;
+        let replacement = entry.next.replace_all(entry.siblings);
+        let expiry = entry.next.expiry_of(expiry);
+        return Ok(finish_head(entry, kind, times, expiry, replacement));
+    };
+    remove_collections(&mut entry, Some(&changes))?;
+    let times = Arc::new(entry.times_after(&value));
+    write_elements(&mut entry, changes, &times);
+    let replacement = entry.next.replace(entry.siblings, |sibling| !outlasts_write(sibling, kind, &value));
+    let ttl = expiry.ttl();
+    let expiry = entry.expiry_after(&value, ttl);
+    let mut prepared = finish_head(entry, kind, times, expiry, replacement);
+    if ttl.is_some() {
+        prepared.touch(value.members);
+    }
+    Ok(prepared)
+}
+
+/// Removes the last elements of a collection, and so deletes its key.
+pub(super) fn empty(mut entry: EntryBuilder<'_>, changes: ElementChanges) -> Result<PreparedEntry, Unreadable> {
+    debug_assert!(changes.elements.values().all(|element| element.value.is_none()));
+    begin_life(&mut entry, changes)?;
+    let replacement = entry.next.replace_all(entry.siblings);
+    Ok(entry.finish_removal(replacement))
+}
+
+/// Writes the changed elements in place of all stored ones. Returns the times of the new life.
+fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Result<Arc<Meta>, Unreadable> {
+    changes.continued = None;
+    remove_collections(entry, Some(&changes))?;
+    let since = legacy::clearing::next_beginning(entry, changes.kind);
+    let times = Arc::new(Meta { since, written: since, ..Meta::default() });
+    write_elements(entry, changes, &times);
+    Ok(times)
+}
+
+/// Whether a sibling of the key stays beside a head that continues `value`.
+fn outlasts_write(sibling: &Sibling, kind: CollectionType, value: &KeyValue<'_>) -> bool {
+    match sibling.value {
+        _ if sibling.value.collection_type() != Some(kind) => false,
+        // It has elements in itself.
+        Value::Legacy(_) => value.has(sibling),
+        // The head of an earlier life stays for as long as its elements.
+        _ => !value.has(sibling),
+    }
+}
+
+fn finish_head(
+    entry: EntryBuilder<'_>,
+    kind: CollectionType,
+    times: Arc<Meta>,
+    expiry: Expiry,
+    Replacement { dots, resets }: Replacement,
+) -> PreparedEntry {
+    let meta = if resets.is_empty() { times } else { Meta { resets, ..Meta::clone(&times) }.into() };
+    entry.finish(Value::Head(kind), expiry, dots, Some(meta))
+}
+
+/// `times` are those of the new head.
+fn write_elements(entry: &mut EntryBuilder<'_>, changes: ElementChanges, times: &Arc<Meta>) {
+    debug_assert!(times.since <= times.written);
+    for (address, change) in changes.elements {
+        let element = element_entry(entry.next, changes.continued.as_ref(), address, &change, times);
+        entry.push(element, change.stored);
+    }
+}
+
+fn element_entry(
+    next: NextOp,
+    continued: Option<&Collection>,
+    address: Name,
+    change: &ElementChange,
+    times: &Arc<Meta>,
+) -> ElementEntry {
+    let (value, Replacement { dots, resets }) = match (change.edit, continued) {
+        (ElementEdit::Add(amount), Some(collection)) => increment(next, collection, &change.stored, amount),
+        _ => (written_value(next, address.kind(), change), next.replace_all(&change.stored)),
+    };
+    let over = legacy::old_keys::stamp_over(next, continued, change);
+    let name = (address.short().is_none() && value.is_some()).then(|| change.name.clone());
+    let is_plain = resets.is_empty() && name.is_none() && over == Hlc(0);
+    let (value, meta) = match value {
+        Some(value) if is_plain => (Some(value), Some(times.clone())),
+        Some(value) => (Some(value), Meta { resets, name, over, ..Meta::clone(times) }.shared()),
+        None if is_plain => (None, None),
+        None => (Some(Value::Tombstone), Meta { written: next.now, resets, over, ..Meta::default() }.shared()),
+    };
+    ElementEntry { name: address, value, replaces: dots, meta, cause: change.cause }
+}
+
+/// An increment replaces this origin's part, and the values that are hidden.
+fn increment(next: NextOp, collection: &Collection, stored: &Siblings, amount: i128) -> (Option<Value>, Replacement) {
+    let own = stored.iter().find(|sibling| next.is_own_part(sibling) && collection.shows(sibling));
+    let part = match own.and_then(|own| own.value.part()) {
+        Some(part) if collection.kind == CollectionType::SortedSet => {
+            let total = ScoreChange::of_total(part.total).plus(ScoreChange::of_total(amount)).to_total();
+            Value::Part(Part { total, ..*part }.into())
+        }
+        _ => next.part(own, amount, None),
+    };
+    let is_hidden = |sibling: &Sibling| !collection.shows(sibling) && !sibling.value.is_tombstone();
+    (Some(part), next.replace(stored, |sibling| next.is_own_part(sibling) || is_hidden(sibling)))
+}
+
+/// Returns the value that replaces all siblings of an element; `None` for a removal.
+fn written_value(next: NextOp, kind: CollectionType, change: &ElementChange) -> Option<Value> {
+    let bytes = change.value.as_deref()?;
+    Some(match (change.edit, kind) {
+        (ElementEdit::Add(amount), _) => next.part(None, amount, None),
+        (ElementEdit::Restart(restart), _) => next.restarted_part(restart),
+        (ElementEdit::Write, CollectionType::Hash | CollectionType::List) => Value::from_bytes(bytes),
+        (ElementEdit::Write, CollectionType::Set) => Value::Member,
+        (ElementEdit::Write, CollectionType::SortedSet) => {
+            Value::Score(Score::from_bytes(bytes).unwrap_or(Score::ZERO))
+        }
+    })
+}

@@ -1,0 +1,62 @@
+//! Adds to a counter.
+
+use super::builder::{EntryBuilder, PreparedEntry};
+use super::change::{Add, ChangeError, ExpiryChange, Restart};
+use super::next_op::Replacement;
+use super::removal::remove_collections;
+use crate::types::record::{Expiry, Meta, Unreadable};
+use crate::types::view::KeyValue;
+
+/// Returns the number that an add continues; `None` if it begins the key anew.
+fn continued<'a>(entry: &EntryBuilder<'a>, add: Add) -> Result<Option<KeyValue<'a>>, ChangeError> {
+    if add.replaces_others {
+        return Ok(entry.value_on_redis()?.filter(|value| value.number().is_some()));
+    }
+    let mut values = entry.values_on_http()?;
+    if values.len() > 1 || !values.iter().all(KeyValue::is_counter) {
+        return Err(ChangeError::NotACounter(entry.key.clone()));
+    }
+    Ok(values.pop())
+}
+
+/// An add keeps the base and the other origins' parts. It replaces all other siblings.
+pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry, ChangeError> {
+    let Add { amount, ttl, .. } = add;
+    let next = entry.next;
+    let Some(value) = continued(&entry, add)? else {
+        let expiry = ttl.map_or(Expiry::UNSET, |ttl| next.expiry(ttl, Expiry::UNSET));
+        return Ok(restart(entry, Restart { base: None, amount }, ExpiryChange::Keep(expiry))?);
+    };
+    remove_collections(&mut entry, None)?;
+    let members = value.members.iter().copied();
+    let own = members.clone().find(|member| next.is_own_part(member));
+    let strings = members.filter(|member| member.value.is_string());
+    let base = strings.max_by_key(|string| string.age()).map(|string| string.dot);
+    let Replacement { dots, resets } = next.replace(entry.siblings, |sibling| {
+        let is_other_part = sibling.value.is_part() && value.has(sibling) && !next.is_own_part(sibling);
+        !is_other_part && Some(sibling.dot) != base
+    });
+    let meta = Meta { resets, ..entry.times_after(&value) };
+    let expiry = entry.expiry_after(&value, ttl);
+    let mut prepared = entry.finish(next.part(own, amount, base), expiry, dots, meta.shared());
+    prepared.sum = value.number().map(|sum| sum.wrapping_add(amount));
+    if ttl.is_some() {
+        prepared.touch(value.members);
+    }
+    Ok(prepared)
+}
+
+/// Begins the key anew, as a counter. An add takes no causal context: it replaces all that the node holds.
+pub(super) fn restart(
+    mut entry: EntryBuilder<'_>,
+    restart: Restart,
+    expiry: ExpiryChange,
+) -> Result<PreparedEntry, Unreadable> {
+    entry.is_seen = &|_| true;
+    remove_collections(&mut entry, None)?;
+    let next = entry.next;
+    let Replacement { dots, resets } = next.replace_all(entry.siblings);
+    let meta = Meta { since: next.now, written: next.now, resets, ..Meta::default() };
+    let prepared = entry.finish(next.restarted_part(restart), next.expiry_of(expiry), dots, meta.shared());
+    Ok(PreparedEntry { sum: Some(restart.sum()), ..prepared })
+}

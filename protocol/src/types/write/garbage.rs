@@ -1,0 +1,46 @@
+//! Removes the [garbage](crate::types::DueGarbage) of a key.
+
+use super::builder::{EntryBuilder, PreparedEntry};
+use super::legacy;
+use crate::types::record::{Horizon, Name, Sibling, Unreadable};
+use crate::types::view::DueGarbage;
+
+/// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
+pub(super) fn remove(
+    mut entry: EntryBuilder<'_>,
+    names: Vec<Name>,
+    horizon: Horizon,
+) -> Result<Option<PreparedEntry>, Unreadable> {
+    let key = entry.siblings;
+    let garbage = key.garbage(horizon);
+    for name in names {
+        remove_element(&mut entry, &garbage, name)?;
+    }
+    let tally = entry.tally_after();
+    // A tombstone that only stands for records of elements goes with the last of them.
+    let takes_last_element = tally.is_empty() && !entry.elements.is_empty();
+    let is_spent =
+        |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
+    let mut replacement =
+        entry.next.discard(key, |sibling| is_spent(sibling) || garbage.takes_from_key(key, sibling, &tally));
+    // The horizon decides, as it did for the tombstone.
+    replacement.resets.retain(|reset| reset.kept_until() > horizon.majority || key.has_part_of(reset));
+    if replacement.dots.is_empty() && entry.elements.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(entry.finish_removal(replacement)))
+}
+
+fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name) -> Result<(), Unreadable> {
+    let record = entry.records.element(&entry.key, &name)?;
+    let mut replacement = entry.next.replace_undoing(
+        &record,
+        |sibling| garbage.takes_element(&name, &record, sibling),
+        |sibling| legacy::clearing::has_deleted(entry, name.kind(), sibling),
+    );
+    if !record.has_value() {
+        replacement.resets.clear();
+    }
+    entry.push_removal(name, record, replacement);
+    Ok(())
+}

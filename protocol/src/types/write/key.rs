@@ -1,0 +1,49 @@
+//! The changes that work on a key of any type.
+
+use super::builder::{EntryBuilder, PreparedEntry, newest_expiry};
+use super::change::ExpiryChange;
+use super::next_op::Replacement;
+use super::removal::remove_collections;
+use crate::types::record::{Entry, Meta, Ttl, Unreadable, Value};
+use crate::types::view::KeyValue;
+
+pub(super) fn set(
+    mut entry: EntryBuilder<'_>,
+    value: Value,
+    expiry: ExpiryChange,
+) -> Result<PreparedEntry, Unreadable> {
+    remove_collections(&mut entry, None)?;
+    let Replacement { dots, resets } = entry.replace_seen(entry.siblings);
+    let is_apart = entry.siblings.iter().any(|sibling| sibling.value.part().is_some() && !entry.has_seen(sibling));
+    let meta = Meta { resets, is_apart, ..Meta::default() };
+    let expiry = entry.next.expiry_of(expiry);
+    Ok(entry.finish(value, expiry, dots, meta.shared()))
+}
+
+pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unreadable> {
+    remove_collections(&mut entry, None)?;
+    let replacement = entry.replace_seen(entry.siblings);
+    Ok(entry.finish_removal(replacement))
+}
+
+/// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter or a collection it also writes a
+/// renewal, which holds if another node replaces these siblings meanwhile.
+pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, Unreadable> {
+    let siblings = entry.siblings;
+    let values = entry.values_on_http()?;
+    let live = siblings.iter().filter(|sibling| values.iter().any(|value| value.has(sibling)));
+    // The Redis port may count an expired sibling as a head of what it shows.
+    let rival = if siblings.has_new_forms() { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
+    let expiry = entry.next.expiry(ttl, rival);
+    let renewed = values.iter().filter(|value| value.combined.is_some()).max_by_key(|value| value.newest.age());
+    let mut prepared = match renewed {
+        Some(value @ KeyValue { combined: Some(shown), .. }) if siblings.has_new_forms() => {
+            let earlier = entry.next.replace(siblings, |sibling| sibling.value.is_renewal() && value.has(sibling));
+            let meta = Meta { resets: earlier.resets, ..entry.times_after(value) };
+            entry.finish(Value::Renewal(shown.data_type()), expiry, earlier.dots, meta.shared())
+        }
+        _ => Entry { expiry, ..Entry::new(entry.key, None, Vec::new()) }.into(),
+    };
+    prepared.touch(live);
+    Ok(prepared)
+}

@@ -1,0 +1,19 @@
+//! Turns a [`Change`] into an entry. [`writer`] chooses the module for the change, which fills a [`builder`].
+
+mod builder;
+mod change;
+mod collection;
+mod counter;
+mod garbage;
+mod key;
+mod legacy;
+mod next_op;
+mod removal;
+mod writer;
+
+pub(crate) use builder::{PreparedEntry, RemovalBudget};
+pub(crate) use change::ChangeError;
+pub use change::{Add, Change, ElementChanges, ExpiryChange, Restart};
+pub(super) use change::{ElementChange, ElementEdit};
+pub(crate) use next_op::NextOp;
+pub(crate) use writer::EntryWriter;

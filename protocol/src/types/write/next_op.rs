@@ -1,0 +1,113 @@
+//! The op that a write is about to become, and what its siblings get from it: expiries, parts and resets.
+
+use std::cmp::Reverse;
+
+use super::change::{ExpiryChange, Restart};
+use crate::causality::{Dot, Hlc, Origin, WallMs};
+use crate::types::record::{Entry, Expiry, Key, Part, Reset, Sibling, Siblings, Ttl, Value};
+
+/// The siblings that an entry replaces, and the resets that its own sibling must have.
+#[derive(Default)]
+pub(crate) struct Replacement {
+    pub(crate) dots: Vec<Dot>,
+    pub(crate) resets: Vec<Reset>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NextOp {
+    /// `None` if the op opens an incarnation.
+    pub(crate) origin: Option<Origin>,
+    /// The counter of its dot.
+    pub(crate) counter: u64,
+    pub(crate) hlc: Hlc,
+    /// Cluster time.
+    pub(crate) now: WallMs,
+}
+
+impl NextOp {
+    /// Returns an expiry that wins against `replaced`, even if the clock of that one's writer was ahead.
+    pub(crate) fn expiry(self, ttl: Ttl, replaced: Expiry) -> Expiry {
+        let stamp = self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)));
+        Expiry::new(stamp, self.now, ttl)
+    }
+
+    /// Returns the expiry of a value that begins a key anew.
+    pub(crate) fn expiry_of(self, expiry: ExpiryChange) -> Expiry {
+        match expiry {
+            ExpiryChange::Set(Ttl::Unlimited) => Expiry::UNSET,
+            ExpiryChange::Set(ttl) => self.expiry(ttl, Expiry::UNSET),
+            ExpiryChange::Keep(expiry) => expiry,
+        }
+    }
+
+    pub(crate) fn is_own(self, dot: Dot) -> bool {
+        Some(dot.origin) == self.origin
+    }
+
+    /// Returns an entry that replaces nothing yet. The client's context decides what it replaces.
+    pub(crate) fn set(self, key: Key, value: Value, expiry: ExpiryChange) -> Entry {
+        Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
+    }
+
+    /// Returns this origin's part after an add. `previous` is its present one, if that is shown.
+    pub(crate) fn part(self, previous: Option<&Sibling>, amount: i128, continues: Option<Dot>) -> Value {
+        let part = match previous.and_then(|sibling| sibling.value.part()) {
+            Some(part) => Part { total: part.total.wrapping_add(amount), continues, ..*part },
+            None => Part { run: self.counter, total: amount, base: None, continues },
+        };
+        Value::Part(part.into())
+    }
+
+    pub(crate) fn restarted_part(self, Restart { base, amount }: Restart) -> Value {
+        let base = base.map(|number| (self.hlc, number));
+        Value::Part(Part { run: self.counter, total: amount, base, continues: None }.into())
+    }
+
+    /// An incarnation never takes over the part of an earlier one: a copy of the disk could do the same, and the part
+    /// would count twice.
+    pub(crate) fn is_own_part(self, sibling: &Sibling) -> bool {
+        self.is_own(sibling.dot) && sibling.value.part().is_some()
+    }
+
+    /// Replaces siblings for a client, and undoes the parts among them.
+    pub(super) fn replace(self, record: &Siblings, is_replaced: impl Fn(&Sibling) -> bool) -> Replacement {
+        self.replace_undoing(record, &is_replaced, &is_replaced)
+    }
+
+    pub(super) fn replace_all(self, record: &Siblings) -> Replacement {
+        self.replace(record, |_| true)
+    }
+
+    /// Like [`replace`](Self::replace), but undoes no part. A part returns whole if its origin continues it.
+    pub(super) fn discard(self, record: &Siblings, is_garbage: impl Fn(&Sibling) -> bool) -> Replacement {
+        self.replace_undoing(record, is_garbage, |_| false)
+    }
+
+    /// Whatever replaces a sibling carries its resets on, one for each origin.
+    pub(super) fn replace_undoing(
+        self,
+        record: &Siblings,
+        is_replaced: impl Fn(&Sibling) -> bool,
+        is_undone: impl Fn(&Sibling) -> bool,
+    ) -> Replacement {
+        let Replacement { mut dots, mut resets } = Replacement::default();
+        for sibling in record.iter().filter(|sibling| is_replaced(sibling)) {
+            dots.push(sibling.dot);
+            for reset in &sibling.meta().resets {
+                if self.now < reset.kept_until() || record.has_part_of(reset) {
+                    resets.push(*reset);
+                }
+            }
+            // This origin's own part needs no reset, because no later one can exist.
+            if let Some(part) = sibling.value.part()
+                && !self.is_own(sibling.dot)
+                && is_undone(sibling)
+            {
+                resets.push(Reset { part: sibling.dot, run: part.run, total: part.total, at: self.now });
+            }
+        }
+        resets.sort_by_key(|reset| (reset.part.origin, Reverse((reset.part.counter, reset.at))));
+        resets.dedup_by_key(|reset| reset.part.origin);
+        Replacement { dots, resets }
+    }
+}

@@ -1,0 +1,53 @@
+//! Chooses how a change becomes an entry.
+
+use super::builder::{EntryBuilder, PreparedEntry, RemovalBudget};
+use super::change::{Change, ChangeError};
+use super::legacy::old_keys as legacy;
+use super::next_op::NextOp;
+use super::{collection, counter, garbage, key};
+use crate::causality::Dot;
+use crate::types::record::{Horizon, Key, KeyStates, MinProtocol, Siblings};
+
+/// What all entries of an op are made with.
+pub(crate) struct EntryWriter<'a> {
+    pub(crate) next: NextOp,
+    /// As of the last staged op.
+    pub(crate) records: &'a dyn KeyStates,
+    /// Whether the client has seen an op. Its writes and deletes replace nothing else.
+    pub(crate) is_seen: &'a dyn Fn(Dot) -> bool,
+    /// The newest protocol that all peers speak.
+    pub(crate) writable: MinProtocol,
+    pub(crate) budget: RemovalBudget,
+}
+
+impl EntryWriter<'_> {
+    /// Returns the entry of a change; `None` for a removal of expired values that finds none.
+    pub(crate) fn entry(
+        &mut self,
+        key: Key,
+        change: Change,
+        siblings: &Siblings,
+        horizon: impl FnOnce() -> Option<Horizon>,
+    ) -> Result<Option<PreparedEntry>, ChangeError> {
+        let Self { next, records, is_seen, writable, ref mut budget } = *self;
+        let is_legacy = writable.max(change.min_protocol()) < MinProtocol::V4 && !siblings.has_new_forms();
+        let entry =
+            EntryBuilder { next, records, is_seen, budget, key, siblings, elements: Vec::new(), before: Vec::new() };
+        Ok(Some(match change {
+            Change::Set(value, expiry) => key::set(entry, value, expiry)?,
+            Change::Delete => key::delete(entry)?,
+            Change::Touch(ttl) => key::touch(entry, ttl)?,
+            Change::Add(add) if is_legacy => legacy::add(entry, add)?,
+            Change::Add(add) => counter::add(entry, add)?,
+            Change::Restart(restart, expiry) if is_legacy => legacy::restart(entry, restart, expiry),
+            Change::Restart(restart, expiry) => counter::restart(entry, restart, expiry)?,
+            Change::Elements(changes, expiry) if is_legacy => legacy::write_hash(entry, *changes, expiry)?,
+            Change::Elements(changes, Some(expiry)) => collection::write(entry, *changes, expiry)?,
+            Change::Elements(changes, None) => collection::empty(entry, *changes)?,
+            Change::RemoveExpired(names) => {
+                let Some(horizon) = horizon() else { return Ok(None) };
+                return Ok(garbage::remove(entry, names, horizon)?);
+            }
+        }))
+    }
+}

@@ -1,0 +1,166 @@
+//! Garbage collection of tables: gives back the disk space of replaced and deleted records. Leveled compaction does that only while new
+//! writes push the tombstones down.
+//!
+//! If the [survey](super::survey) finds enough garbage, a small tree is compacted as a whole. A large tree, or one whose
+//! live records don't fit on the disk twice, is [rewritten](rewrite) a table at a time.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools;
+use lsm_tree::merge::Merger;
+use lsm_tree::{AbstractTree, AnyTree, InternalValue, KeyRange, SeqNo, Table, ValueType};
+
+use super::survey::{GarbageSurvey, TableUsage};
+use super::table_runs::{TableRuns, first_record, range};
+use super::write_buffer::WriteBuffer;
+
+/// A full compaction of a larger tree would delay other compactions, and then writers.
+pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
+
+/// The most that a rewrite reads and writes. Flushes wait for it, and the engine begins a second table at 64 MiB.
+const MAX_REWRITE_INPUT_BYTES: u64 = 256 << 20;
+const MAX_REWRITE_OUTPUT_BYTES: u64 = 48 << 20;
+
+/// A rewrite frees its tables only when readers let go of them: after a second, or after a backup. Rewrites go on meanwhile
+/// until readers hold so many old lists of tables, or so little space is left.
+const MAX_HELD_VERSIONS: usize = 32;
+const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
+
+/// How much garbage is worth the work.
+#[derive(Clone, Copy)]
+struct GarbageThreshold {
+    bytes: u64,
+    /// The tables are rewritten if they have a byte of garbage in so many.
+    one_in: u64,
+    /// Under load, leveled compaction may remove the garbage meanwhile.
+    delay: Duration,
+}
+
+const USUAL: GarbageThreshold = GarbageThreshold { bytes: 32 << 20, one_in: 3, delay: Duration::from_secs(5) };
+const LOW_DISK: GarbageThreshold = GarbageThreshold { bytes: 1 << 20, one_in: 16, delay: Duration::ZERO };
+
+impl GarbageThreshold {
+    fn is_reached(self, garbage: u64, all: u64) -> bool {
+        garbage >= self.bytes && garbage * self.one_in >= all
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct DiskRoom {
+    pub(super) free: u64,
+    /// Whether the node refuses writes for lack of space.
+    pub(super) is_low: bool,
+    /// Whether level 0 must not grow faster than the free space, because its compaction waits for that.
+    pub(super) is_level_0_full: bool,
+}
+
+impl DiskRoom {
+    /// Leaves a margin for errors of the survey, and for writers. On a low disk, these add little.
+    pub(super) fn fits(self, bytes: u64) -> bool {
+        bytes + if self.is_low { bytes / 2 } else { bytes } < self.free
+    }
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum GcStep {
+    /// The records that replace the garbage are still in the write buffer.
+    Flush,
+    CompactAll,
+    Rewrite(KeyRange),
+}
+
+#[derive(Default)]
+pub(super) struct TableGc {
+    survey: GarbageSurvey,
+    /// All tables, at the last plan.
+    pub(super) usage: TableUsage,
+    due_since: Option<Instant>,
+}
+
+impl TableGc {
+    /// Returns the next step, if one is due and possible.
+    pub(super) fn plan(
+        &mut self,
+        tree: &AnyTree,
+        buffers: &[Arc<WriteBuffer>],
+        room: DiskRoom,
+    ) -> lsm_tree::Result<Option<GcStep>> {
+        let runs = TableRuns::of(tree);
+        self.survey.update(&runs)?;
+        self.usage = self.survey.usage(runs.all());
+        let (usage, buffered) = (self.usage, self.survey.replaced_by(buffers));
+        let threshold = if room.is_low { LOW_DISK } else { USUAL };
+        if !room.is_low && !room.is_level_0_full && !threshold.is_reached(usage.garbage() + buffered, usage.all) {
+            self.due_since = None;
+            return Ok(None);
+        }
+        if self.due_since.get_or_insert_with(Instant::now).elapsed() < threshold.delay {
+            return Ok(None);
+        }
+        let held_versions = tree.version_free_list_len();
+        let may_hold_more = held_versions < MAX_HELD_VERSIONS && room.free >= MIN_FREE_BYTES_WHILE_HELD;
+        let can_compact_all = threshold.is_reached(usage.garbage(), usage.all) && room.fits(usage.live());
+        let is_small = can_compact_all && usage.all <= MAX_FULL_COMPACTION_BYTES;
+        // A rewritten table goes to level 0.
+        let one_in = if room.is_level_0_full { 2 } else { threshold.one_in };
+        Ok(match self.best_range(&runs, one_in, room).filter(|_| !is_small) {
+            Some(range) => (held_versions == 0 || may_hold_more).then_some(GcStep::Rewrite(range)),
+            // The engine would keep the garbage that a reader of older tables sees.
+            None if can_compact_all => (held_versions == 0).then_some(GcStep::CompactAll),
+            None => (buffered > 0 && usage.garbage() + buffered >= threshold.bytes).then_some(GcStep::Flush),
+        })
+    }
+
+    /// Returns the range of the table whose rewrite frees most for its work. Tombstones may have to stay.
+    fn best_range(&self, runs: &TableRuns, one_in: u64, room: DiskRoom) -> Option<KeyRange> {
+        let worth = runs.all().map(range).filter(|range| key_after(range).is_some()).filter_map(|range| {
+            let TableUsage { all, replaced, .. } = self.survey.usage(runs.inside(range));
+            let kept = all - replaced;
+            let is_short = all <= MAX_REWRITE_INPUT_BYTES && kept <= MAX_REWRITE_OUTPUT_BYTES;
+            (replaced * one_in >= all && is_short && room.fits(kept)).then(|| (kept * 1_000 / all, range))
+        });
+        worth.min_by_key(|(kept_share, _)| *kept_share).map(|(_, range)| range.clone())
+    }
+}
+
+/// Replaces the tables inside a range by one with the records that are still needed. No other table may be added or
+/// removed meanwhile. A crash between its two changes of the tree only leaves these records twice.
+///
+/// The engine can't be told which tables to compact. It can add a table, and drop all that lie inside a range. So the
+/// new table also gets the first key after the range.
+pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) -> lsm_tree::Result<()> {
+    let runs = TableRuns::of(tree);
+    let is_inside = |table: &Table| outer.contains_range(range(table));
+    let Some(after) = key_after(outer) else { return Ok(()) };
+    let absent = || InternalValue::from_components(&*after, [], 0, ValueType::Tombstone);
+    let last = first_record(runs.covering(&after), &after)?.unwrap_or_else(absent);
+
+    let records = Merger::new(runs.inside(outer).map(Table::scan).try_collect()?);
+    let newest =
+        records.dedup_by(|one, next| matches!((one, next), (Ok(a), Ok(b)) if a.key.user_key == b.key.user_key));
+    let if_needed = |record: InternalValue| {
+        let key = &record.key.user_key;
+        let outside = first_record(runs.covering(key).filter(|table| !is_inside(table)), key)?;
+        let is_needed = outside.map_or(!record.key.is_tombstone(), |other| other.key.seqno < record.key.seqno);
+        Ok(is_needed.then_some(record))
+    };
+    let mut needed = newest.filter_map(|record| record.and_then(if_needed).transpose()).peekable();
+    if needed.peek().is_some() {
+        let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
+        tree.register_tables(&tables, None, None, &[], oldest_needed)?;
+        // The survey was far off, and the records took two tables. It will count the old ones as garbage.
+        if tables.iter().any(is_inside) {
+            return Ok(());
+        }
+    }
+    tree.drop_range(outer.min().clone()..=outer.max().clone())
+}
+
+/// Returns the first key after a range, unless it is too long for the engine.
+fn key_after(range: &KeyRange) -> Option<Vec<u8>> {
+    (range.max().len() < u16::MAX.into()).then(|| [&range.max()[..], &[0]].concat())
+}
+
+#[cfg(test)]
+mod tests;
