@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use causeway_checker::data_types::Release;
+
 use crate::data_types::scenario::{Forms, Types, generate_with};
 use crate::schedule::{generate, generate_extended};
 use crate::shrink::shrink;
@@ -70,7 +72,6 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 /// - 555: an end that a plain number had passed hid a later increment of it.
 /// - 986: a touch moved the beginning of a plain number past the end of a concurrent counter.
 /// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or a removal changed it.
-/// - 5968: a collection that a clearing had emptied hid a string.
 /// - 4687: the removal of an expired hash uncovered fields of the old map beneath it.
 /// - 10949: an increment that took a newer base left the older one as a sibling.
 /// - 11184: with a clock that was behind, a renewal parted a counter from its base.
@@ -80,10 +81,10 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 #[test]
 fn seeds_of_data_types_that_failed_once_pass() {
     for seed in [
-        555, 936, 986, 1_323, 4_161, 4_687, 5_968, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013, 189_039, 300_502,
-        470_850,
+        555, 936, 986, 1_323, 4_161, 4_687, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013, 189_039, 300_502, 470_850,
     ] {
-        let scenario = generate_with(seed, Forms::of(seed), Types::Unordered);
+        let forms = if seed % 8 == 7 { Forms::OldAtFirst(Release::V0_2) } else { Forms::New };
+        let scenario = generate_with(seed, forms, Types::Unordered);
         assert_eq!(data_types::play(&scenario, false).1.violations, [], "seed {seed}");
     }
 }
@@ -91,20 +92,28 @@ fn seeds_of_data_types_that_failed_once_pass() {
 /// The oracle once missed that a renewal of a string also renews the collection beside it.
 #[test]
 fn renewal_continues_the_life_of_a_hidden_collection() {
-    assert_eq!(Suite::Types.play(131_883, None, false).1.violations, []);
+    let scenario = generate_with(131_883, Forms::New, Types::Ordered);
+    assert_eq!(data_types::play(&scenario, false).1.violations, []);
 }
 
-/// One node ended a clearing while another deleted the key again, with an element that only the second one had.
+/// - 5968: a collection that a clearing had emptied hid a string.
+/// - 439688: one node ended a clearing while another deleted the key again, with an element that only the second one had.
 #[test]
-fn delete_beside_a_clearing_takes_hidden_elements() {
-    assert_eq!(Suite::Types.play(439_688, None, false).1.violations, []);
+fn seeds_with_clearings_that_failed_once_pass() {
+    for (seed, types) in [(5_968, Types::Unordered), (439_688, Types::Ordered)] {
+        // These moves have no upgrade.
+        let mut scenario = generate_with(seed, Forms::New, types);
+        scenario.layout.forms = Forms::OldAtFirst(Release::V0_3);
+        assert_eq!(data_types::play(&scenario, false).1.violations, [], "seed {seed}");
+    }
 }
 
 /// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
 #[test]
 fn oracle_finds_the_faults_of_the_old_forms() {
-    let violations =
-        |seed| data_types::play(&generate_with(seed, Forms::OldInSecret, Types::Unordered), false).1.violations;
+    let violations = |seed| {
+        data_types::play(&generate_with(seed, Forms::OldInSecret(Release::V0_2), Types::Unordered), false).1.violations
+    };
     let broken: BTreeSet<_> = (0..1_000).flat_map(violations).map(|violation| violation.property).collect();
     for property in ["removed-stays-away", "nothing-lost", "one-end", "time-alone"] {
         assert!(broken.contains(property), "'{property}' is not among {broken:?}");

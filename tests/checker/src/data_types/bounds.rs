@@ -1,5 +1,5 @@
 //! Which facts a node with a set of ops *must* show, and which it *may* show. The two are equal, unless an end, the
-//! removal of expired values, a large removal or a partition of a week has a part in the result.
+//! removal of expired values, a clearing or a partition of a week has a part in the result.
 
 use super::event::{KEY, KeyEvent, SLOTS, mask, slots_of};
 use super::reading::{KINDS, Millis, ValueKind};
@@ -16,7 +16,7 @@ pub(super) struct FactBounds<'a> {
     pub(super) kept_ends: OpMask,
     /// For each type, the events that may belong to a life that was over when another one began.
     threatened: [OpMask; KINDS],
-    /// Whether a removal that is larger than one op may hide elements that it had not seen. They may return at its end.
+    /// Whether a clearing may hide elements that it had not seen. They may return at its end.
     pub(super) has_unseen_cleared: bool,
 }
 
@@ -73,6 +73,7 @@ impl<'a> FactBounds<'a> {
     }
 
     /// Returns the removed increments whose removal was forgotten while their origin went on counting.
+    /// Only the exceptions `expired-key`, `week` and `old-forms` let an event forget.
     fn returning(&self, slot: usize) -> OpMask {
         let adds = self.adds(slot);
         let mut returning = 0;
@@ -85,6 +86,7 @@ impl<'a> FactBounds<'a> {
         returning
     }
 
+    /// Exception `old-forms`: a clearing may take the concurrent writes that are not later than it.
     fn apply_clearings(&mut self) {
         for clearing in self.events.iter().filter(|event| event.reach.clears.contains(&true)) {
             let is_earlier = |event: &&KeyEvent| {
@@ -111,8 +113,8 @@ impl<'a> FactBounds<'a> {
         mask(self.iter().filter(|event| event.is_of(kind) && event.times.earliest < last_end))
     }
 
-    /// Whether a wrong clock makes a plain number newer than an increment that came later, or the reverse. If an end lies
-    /// between the two, they are values of their own, and the newer one is shown.
+    /// Exception `wrong-clock`: whether a plain number is newer than an increment that came later, or the reverse. If an
+    /// end lies between the two, they are values of their own, and the newer one is shown.
     fn is_misordered(&self) -> bool {
         let is_inverted =
             |new: &KeyEvent, old: &KeyEvent| new.age() > old.age() && new.times.earliest < old.times.latest;
@@ -148,8 +150,8 @@ impl<'a> FactBounds<'a> {
         expired
     }
 
-    /// Whether ops of release 0.2.0 met concurrent ops or contexts. The five rules then don't hold, until a removal has
-    /// seen them all.
+    /// Exception `old-forms`: whether ops of release 0.2.0 met concurrent ops or contexts. The five rules then don't
+    /// hold, until a removal has seen them all.
     pub(super) fn is_inexact(&self) -> bool {
         let is_unordered = |old: &KeyEvent, other: &KeyEvent| {
             let is_ordered = old.has_seen(other) || other.has_seen(old) || old.bit == other.bit;
@@ -165,8 +167,8 @@ impl<'a> FactBounds<'a> {
 }
 
 impl KeyEvent {
-    /// Returns the moment before which its end can hide writes. If a wrong clock has put the end before something that
-    /// the event had seen, that is any write.
+    /// Returns the moment before which its end can hide writes. Exception `wrong-clock`: if the end lies before
+    /// something that the event had seen, that is any write.
     pub(super) fn reach_of_end(&self) -> Millis {
         if self.end <= self.times.raised { Millis::MAX } else { self.end }
     }

@@ -36,7 +36,7 @@ impl FactBounds<'_> {
         let Some(reach) = carriers.map(KeyEvent::reach_of_end).max() else {
             return breach("one-end", "no write that counts has this end".to_owned());
         };
-        // A renewal with a wrong clock can end a write before its time. No other end takes anything from that write.
+        // Exception `wrong-clock`: a renewal can end a write before its time. No other end takes anything from it.
         let has_ended = |fact: &KeyEvent| {
             self.iter().any(|it| it.is_renewal() && it.has_seen(fact) && it.end <= reading.end.min(fact.times.earliest))
         };
@@ -44,12 +44,13 @@ impl FactBounds<'_> {
             return breach("end-within-its-time", format!("op {} was written after this end", later.op.number));
         }
         let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);
-        // A write that keeps the end can take it over from a value of another type.
+        // Exception `whole-value`: a write that keeps the end can take it over from a value of another type.
         let is_carried = |end| self.iter().any(|event| event.end == end && event.is_of(kind));
         let setters = self.iter().filter(|it| it.intent.sets_end && (self.can_end(it, kind) || is_carried(it.end)));
         let holds = |setter: &&KeyEvent| {
+            // Exception `old-end`.
             let is_default = setter.intent.resets && setter.end == FOREVER;
-            // A touch of several counted values names their writes, so a concurrent write may lose it.
+            // Exception `touch-of-several`.
             let is_only = |other: ValueKind| other == ValueKind::Text || setter.is_of(other) == (other == kind);
             ValueKind::ALL.into_iter().all(is_only)
                 && setter.is_in(self.kept_ends & !self.threatened(kind))

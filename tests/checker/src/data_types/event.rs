@@ -113,7 +113,7 @@ pub(super) struct Consequences {
     pub(super) forgets: [OpMask; SLOTS],
     /// The increments that its context left standing.
     pub(super) spares: OpMask,
-    /// The slots in which it may take earlier facts that it had not seen, because the removal is larger than one op.
+    /// The slots in which it may take earlier facts that it had not seen, because it may be a clearing.
     pub(super) clears: [bool; SLOTS],
 }
 

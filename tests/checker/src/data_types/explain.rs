@@ -71,7 +71,8 @@ impl<'a> FactBounds<'a> {
         Ok(())
     }
 
-    /// A counter or a collection is as new as its last write. With a wrong clock, that can be older than an earlier one.
+    /// A counter or a collection is as new as its last write. Exception `wrong-clock`: that can be older than an
+    /// earlier one.
     fn least_age(&self, event: &KeyEvent) -> (u64, Dot) {
         let continues =
             |later: &&KeyEvent| later.intent.writes_value && !later.intent.resets && later.kinds == event.kinds;
@@ -82,7 +83,8 @@ impl<'a> FactBounds<'a> {
             .fold(event.age(), Ord::min)
     }
 
-    /// Returns the events that can make a value new. A renewal with a slow clock does not make a value older.
+    /// Returns the events that can make a value new. Exception `wrong-clock`: a renewal with a slow clock does not make
+    /// a value older.
     fn standing(&self) -> OpMask {
         let standing = self.may.iter().fold(self.may_end, |all, facts| all | facts);
         let renewals = self.among(standing).filter(|it| it.is_renewal() && !it.intent.writes_value);
@@ -232,7 +234,7 @@ impl<'a> FactBounds<'a> {
 
     /// Rule 2: whether a derivation leaves out nothing but values that lose against it.
     fn is_complete(&self, SlotBounds { slot, may, must }: SlotBounds, found: Derivation) -> bool {
-        // Text, and a number whose writer left a part standing, competes with the counter as a whole.
+        // Exceptions `text-or-sum` and `whole-part`: such a write competes with the counter as a whole.
         let competes =
             |write: &KeyEvent| !matches!(write.intent.writes[slot], Some(Scalar::Number(_))) || write.reach.spares != 0;
         let base_age = found.base.map(KeyEvent::age);

@@ -19,7 +19,7 @@ struct PushedElement {
     name: usize,
     op: usize,
     side: Side,
-    /// The two differ only if the op had seen one with a later time.
+    /// Exception `wrong-clock`: the two differ only if the op had seen one with a later time.
     earliest: Millis,
     latest: Millis,
 }

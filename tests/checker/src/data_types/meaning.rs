@@ -4,7 +4,7 @@ use super::bounds::FactBounds;
 use super::event::{Consequences, EventTimes, Intent, KEY, KeyEvent, SLOTS, mask, slots_of};
 use super::explain::{ClientPort, Explanation};
 use super::reading::{FOREVER, KINDS, Millis, PortReadings, Scalar, ValueKind, ValueReading};
-use super::request::{Execution, KeyRequest, OpIdentity, OpMask};
+use super::request::{Execution, KeyRequest, OpIdentity, OpMask, Release};
 
 /// For this long, nodes remember which increments a reset had seen.
 const WEEK: Millis = 7 * 86_400_000;
@@ -23,7 +23,7 @@ pub(super) struct Interpreter<'a> {
 impl Interpreter<'_> {
     /// `written` has the values that the request wrote or renewed, as they are after it.
     pub(super) fn event(&self, intent: Intent, written: &PortReadings) -> KeyEvent {
-        let Execution { request, past, is_old, .. } = self.execution;
+        let Execution { request, past, release, .. } = self.execution;
         let kinds = ValueKind::ALL.map(|kind| written.iter().any(|reading| reading.datum.kind() == kind));
         let end = written.iter().next().map_or(FOREVER, |reading| reading.end);
         let context = match request {
@@ -32,6 +32,14 @@ impl Interpreter<'_> {
         };
         let mut reach = if intent.resets { self.reset(context) } else { self.change(&intent, kinds) };
         self.forget_old_resets(&mut reach);
+        if *release != Release::Current {
+            for kind in ValueKind::ALL.into_iter().filter(|kind| kind.is_collection()) {
+                let loses = intent.writes_value && !kinds[kind as usize];
+                if (intent.resets || loses) && self.past.of_kind(kind) != 0 {
+                    self.allow_clearing(kind, context, &mut reach);
+                }
+            }
+        }
         KeyEvent {
             op: self.op,
             bit: 1 << self.op.number,
@@ -42,13 +50,13 @@ impl Interpreter<'_> {
             end,
             reach,
             has_context: context.is_some(),
-            is_old: *is_old,
+            is_old: *release == Release::V0_2,
         }
     }
 
     fn times(&self, intent: &Intent, kinds: [bool; KINDS]) -> EventTimes {
         let now = self.execution.now;
-        // A plain number has no room for its cluster time, so its writer's wall clock may count.
+        // Exception `wrong-clock`: a plain number has no cluster time, so its writer's wall clock may count.
         let is_plain_number = matches!(intent.writes[KEY], Some(Scalar::Number(_)));
         let wall = if is_plain_number { self.op.hlc >> 16 } else { now };
         let (earliest, latest) = (now.min(wall), now.max(wall));
@@ -69,11 +77,12 @@ impl Interpreter<'_> {
         }
     }
 
-    /// A removal of the whole key takes what its client had seen. It leaves a part whole unless it had seen all of it.
+    /// A removal of the whole key takes what its client had seen.
     fn reset(&self, context: Option<OpMask>) -> Consequences {
-        let Execution { past, is_large, .. } = *self.execution;
+        let Execution { past, release, .. } = *self.execution;
         let seen = context.unwrap_or(past) & past;
         let mut reach = Consequences { takes: [seen; SLOTS], takes_ends: seen, ..Consequences::default() };
+        // Exception `whole-part`.
         for slot in (0..SLOTS).filter(|_| seen != past) {
             let adds = self.past.adds(slot);
             for unseen in self.past.among(adds & self.past.may[slot] & !seen) {
@@ -85,37 +94,46 @@ impl Interpreter<'_> {
                 reach.spares |= if slot == KEY { part & self.past.may[KEY] } else { 0 };
             }
         }
-        for slot in (1..SLOTS).filter(|_| is_large) {
-            (reach.clears[slot], reach.forgets[slot]) = (true, past);
-            if context.is_some() {
-                reach.may_take[slot] |= std::mem::take(&mut reach.takes[slot]);
-            }
-        }
-        if matches!(self.execution.request, KeyRequest::Add { .. }) {
-            // An add through HTTP that finds nothing may leave what has expired.
+        if release == Release::V0_2 && matches!(self.execution.request, KeyRequest::Add { .. }) {
+            // Exception `old-forms`: an add through HTTP that finds nothing may leave what has expired.
             (reach.may_take, reach.may_take_ends) =
                 (std::mem::take(&mut reach.takes), std::mem::take(&mut reach.takes_ends));
         }
         reach
     }
 
-    /// Any other request continues the values that its node showed. It may remove hidden facts, and a write removes the
-    /// values that lose.
+    /// Exception `old-forms`: the removal of a whole collection may go by time, and may forget the increments that it had
+    /// seen. With a context, it may also leave elements that its client had seen.
+    fn allow_clearing(&self, kind: ValueKind, context: Option<OpMask>, reach: &mut Consequences) {
+        for slot in slots_of(kind) {
+            reach.clears[slot] = true;
+            reach.forgets[slot] |= self.execution.past;
+            if context.is_some() {
+                reach.may_take[slot] |= std::mem::take(&mut reach.takes[slot]);
+            }
+        }
+    }
+
+    /// Any other request continues the values that its node showed. It may remove the facts that rule 4 hides.
     fn change(&self, intent: &Intent, kinds: [bool; KINDS]) -> Consequences {
-        let Execution { request, past, is_large, .. } = self.execution;
+        let Execution { request, past, release, .. } = self.execution;
         let shown = self.explanation(self.shown.redis, &self.shown.http);
         let listed = if intent.sets_end && !intent.writes_value { self.explanation(None, self.listed) } else { shown };
         let is_removal = *request == KeyRequest::Removal;
         let mut reach = Consequences::default();
         for kind in ValueKind::ALL {
             let (events, hidden) = (self.past.of_kind(kind), self.past.threatened(kind));
+            // Exception `losing-values`.
             let loses = intent.writes_value && !kinds[kind as usize];
-            let is_taken = loses && matches!(request, KeyRequest::Commands(_));
+            // Exception `old-forms`: an add through HTTP may leave them.
+            let is_taken = loses && (*release != Release::V0_2 || matches!(request, KeyRequest::Commands(_)));
+            // Exception `expired-key`.
             let is_expired = is_removal && !self.shown.iter().any(|reading| reading.datum.kind() == kind);
             let doubtful = if loses || is_expired { events } else { hidden };
             reach.may_take_ends |= doubtful;
             for slot in slots_of(kind) {
-                let replaces_losers = intent.adds[slot].is_some() || is_removal && slot == KEY;
+                // Exceptions `losing-values` and `expired-key`, among the strings of a key.
+                let replaces_losers = slot == KEY && (intent.adds[KEY].is_some() || is_removal);
                 reach.may_take[slot] |= if replaces_losers { events } else { doubtful } & !shown[slot];
                 reach.takes[slot] |= if intent.removes[slot] {
                     *past
@@ -124,8 +142,6 @@ impl Interpreter<'_> {
                 } else {
                     0
                 };
-                reach.clears[slot] = *is_large && loses && kind.is_collection();
-                reach.forgets[slot] |= if reach.clears[slot] { *past } else { 0 };
             }
             if kinds[kind as usize] && (kind.is_collection() || intent.sets_end) {
                 // A renewal gives its end to all live values, and it stays that of the others.
@@ -138,6 +154,7 @@ impl Interpreter<'_> {
             }
         }
         reach.may_take_ends |= reach.may_take[KEY];
+        // Exception `expired-key`: a part returns whole if its origin continues it.
         for slot in (0..SLOTS).filter(|_| is_removal) {
             reach.forgets[slot] = reach.may_take[slot] & self.past.may[slot];
         }
@@ -159,6 +176,7 @@ impl Interpreter<'_> {
         all
     }
 
+    /// Exception `week`.
     fn forget_old_resets(&self, reach: &mut Consequences) {
         for old in self.past.iter().filter(|old| old.times.earliest + WEEK <= self.execution.now) {
             for slot in 0..SLOTS {

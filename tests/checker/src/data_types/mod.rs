@@ -31,6 +31,23 @@
 //! | `pushes-by-time` | Of two pushes at one side, the later lies further out, unless a wrong clock had a part in the earlier. |
 //! | `pushes-together` | No other push lies between those that one op made at one side. |
 //! | `double-pops` | A node counts the elements that it and a peer have popped, and only if both have popped from the key. |
+//!
+//! # Exceptions
+//! No exception depends on a size, or on how a node carried a request out. The code names each one where it allows it.
+//!
+//! | exception | what stays inexact |
+//! |---|---|
+//! | `whole-value` | `SET … KEEPTTL` writes a whole value, so the newest wins, with the end that its node knew. |
+//! | `same-bytes` | A `SET … EX` of unchanged bytes is a renewal, so it loses against any write elsewhere. |
+//! | `old-end` | A key that is deleted and made anew without an end can get the old end back from a concurrent writer. |
+//! | `expired-key` | The removal of an expired key is a removal by rule 1. A key that the other side of a partition renewed keeps only what that side wrote, and a counter that side's whole part. |
+//! | `week` | After a partition of more than a week, increments that a reset had seen may return. |
+//! | `text-or-sum` | Of text and a concurrent increment, the newer is shown. |
+//! | `losing-values` | HTTP lists the values that lose as siblings, but only until the next write. |
+//! | `whole-part` | A write whose context does not cover a part leaves that part whole, and the two are never added up. |
+//! | `touch-of-several` | A touch of a key with several counters or collections may be lost to a concurrent write. |
+//! | `wrong-clock` | Times can contradict the order in which nodes saw the writes. |
+//! | `old-forms` | The forms of an earlier [`Release`] keep their faults. |
 
 mod bounds;
 mod ends;
@@ -59,7 +76,7 @@ pub use reading::{
 };
 use redis::RedisKey;
 pub use request::{
-    Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply, Side,
+    Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply, Release, Side,
 };
 
 use crate::Violation;
@@ -117,6 +134,7 @@ impl KeyOracle {
         let earlier = self.observed.get(&(past & mask(self.events.iter()))).cloned().unwrap_or_default();
         let Expectation { intent, shown, written, placements, pops } = match request {
             KeyRequest::Removal => {
+                // Exception `old-forms`.
                 if is_exact && !bounds.has_unseen_cleared {
                     self.check_removal(execution, &earlier, read, durable).map_err(violation)?;
                 }
@@ -178,6 +196,7 @@ impl KeyOracle {
         for ValueReading { end, .. } in removed.filter(|it| *now < it.end.saturating_add(DAY)) {
             let awaited = durable.iter().rfind(|(moment, _)| moment < end).map_or(0, |(_, ops)| *ops);
             let missed = self.events.iter().find(|event| event.is_in(awaited & !past));
+            // Exception `old-forms`.
             if let Some(missed) = missed.filter(|_| !self.events.iter().any(|event| event.is_old)) {
                 return Err(("removal-waits-for-all", format!("the remover lacks op {}", missed.op.number)));
             }
@@ -186,8 +205,8 @@ impl KeyOracle {
     }
 }
 
-/// Whether a wrong clock may let a renewal change a sum. A plain number and a counter that did not know of each other are
-/// added up if their lives overlap. A node whose clock is behind one of them can move an end across its beginning.
+/// Exception `wrong-clock`: whether a renewal may change a sum. A plain number and a counter that did not know of each
+/// other are added up if their lives overlap. A node whose clock is behind one of them can move an end across its beginning.
 fn may_join_lives(execution: &Execution, bounds: &FactBounds) -> bool {
     let KeyRequest::Commands(commands) = &execution.request else { return false };
     let facts = bounds.among(bounds.may[KEY]).filter(|event| event.is_of(ValueKind::Number));
@@ -262,7 +281,7 @@ fn expect_redis(
     if is_exact {
         compare("own-writes", &after.redis, &key.value)?;
     }
-    // A `SET … EX` of the bytes that the key holds is a renewal.
+    // Exception `same-bytes`.
     if let ([only], Some(value)) = (&before.http[..], key.intent.writes[KEY])
         && only.datum == Datum::Plain(value)
         && key.intent.sets_end
@@ -270,9 +289,10 @@ fn expect_redis(
     {
         key.intent = Intent::of_renewal();
     }
-    // In the old forms, an increment of a plain number writes the sum as a plain number.
+    // Exception `old-forms`: an increment of a plain number writes the sum as a plain number.
     let was_plain = !key.intent.resets && !before.http.iter().any(|it| matches!(it.datum, Datum::Counter(_)));
-    if let Some(ValueReading { datum: Datum::Plain(sum), .. }) = key.value.filter(|_| execution.is_old)
+    if let Some(ValueReading { datum: Datum::Plain(sum), .. }) =
+        key.value.filter(|_| execution.release == Release::V0_2)
         && key.intent.adds[KEY].is_some()
         && (was_plain || key.intent.writes[KEY].is_some())
     {

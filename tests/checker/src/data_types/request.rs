@@ -129,10 +129,17 @@ pub struct Execution {
     pub past: OpMask,
     /// The node's cluster time.
     pub now: Millis,
-    /// Whether the node wrote the forms of release 0.2.0.
-    pub is_old: bool,
-    /// Whether the key had more elements than one op can remove.
-    pub is_large: bool,
+    pub release: Release,
+}
+
+/// The release whose forms a node writes: that of its oldest peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Release {
+    /// A hash is one value, and a delete of a counter does not record which increments it had seen.
+    V0_2,
+    /// The removal of a whole collection may be a *clearing*, which hides elements by their time.
+    V0_3,
+    Current,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use causeway_checker::Violation;
 use causeway_checker::data_types::{
-    Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, ValueKind, ValueReading,
+    Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, Release, ValueKind, ValueReading,
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
@@ -10,7 +10,7 @@ use causeway_protocol::types::{Add, Change, Key, Life, Value};
 
 use super::member::SimulatedMember;
 use super::ports;
-use super::scenario::{Forms, KeyCall};
+use super::scenario::KeyCall;
 use super::{Judgement, SmallCluster, located, rare_paths, score_order};
 use crate::session::dot;
 
@@ -62,8 +62,8 @@ impl SmallCluster {
     }
 
     fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Result<Submission, Violation> {
-        // While a peer is older, the Redis port writes no collections but hashes.
-        let is_old = self.nodes[node].is_old;
+        // While a peer runs 0.2.0, the Redis port writes no collections but hashes.
+        let is_old = self.nodes[node].release == Release::V0_2;
         let is_refused = |command: &RedisCommand| match *command {
             RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
                 is_old && kind != ValueKind::Hash
@@ -104,13 +104,9 @@ impl SmallCluster {
 
     pub(super) fn submit(&mut self, node: usize, Submission { entries, replaces, requests }: Submission) -> Judgement {
         let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
-        let (now, records) = self.nodes[node].with_staged(self.time, |records, now| {
-            let count = |key: &Key| records.siblings(key).map_or(0, |siblings| siblings.tally.records());
-            (now.0, self.keys.iter().map(count).sum::<u64>())
-        });
-        let SimulatedMember { held: past, is_old, .. } = self.nodes[node];
-        let is_old = is_old && self.layout.forms != Forms::OldInSecret;
-        let is_large = records > self.layout.max_removed_elements as u64;
+        let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
+        let SimulatedMember { held: past, release, .. } = self.nodes[node];
+        let release = if self.layout.forms.is_secret() { Release::Current } else { release };
         let append = self.write(node, entries, replaces);
         // A client of HTTP gets its results with the commit.
         let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
@@ -122,7 +118,9 @@ impl SmallCluster {
         let results = results.flatten().unwrap_or_default();
         for ((key, mut request), before) in requests.into_iter().zip(before) {
             let has_entry = |append: &&Append| append.op.entries.iter().any(|entry| entry.key == self.keys[key]);
-            let written = append.as_ref().filter(has_entry).map(|append| &append.op);
+            // An overwrite counts even if the node found nothing to remove.
+            let overwrites = matches!(request, KeyRequest::Put { .. } | KeyRequest::Delete { .. });
+            let written = append.as_ref().filter(|append| overwrites || has_entry(append)).map(|append| &append.op);
             match &mut request {
                 KeyRequest::Removal if written.is_none() => continue,
                 KeyRequest::Touch { is_missing, .. } => *is_missing = !results.missing.is_empty(),
@@ -132,7 +130,7 @@ impl SmallCluster {
                 _ => {}
             }
             let op = written.map(|op| OpIdentity { number: self.ops.len() - 1, dot: dot(op.dot), hlc: op.hlc.0 });
-            let execution = Execution { request, op, past, now, is_old, is_large };
+            let execution = Execution { request, op, past, now, release };
             self.say(|| format!("node{node}, k{key}: {execution:?}"));
             let (name, oracle) = (&self.keys[key], &mut self.oracles[key]);
             let outcome = self.nodes[node].with_staged(self.time, |records, _| {

@@ -79,7 +79,7 @@ impl SmallCluster {
         // The garbage of a large collection takes several ops.
         for (_, change) in &mut entries {
             if let Change::RemoveExpired(names) = change {
-                names.truncate(self.layout.max_removed_elements);
+                names.truncate(self.layout.size_limit);
             }
         }
         let is_due = |key: &usize| entries.iter().any(|(due, _)| *due == self.keys[*key]);

@@ -1,6 +1,6 @@
 //! A node of a scenario: the real replica on a volume, with a disk that commits when it is told to.
 
-use causeway_checker::data_types::{Millis, OpMask};
+use causeway_checker::data_types::{Millis, OpMask, Release};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
     Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
@@ -8,9 +8,12 @@ use causeway_protocol::replica::{
 use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol};
 
 use super::ports::LIMITS;
-use super::scenario::{Forms, Layout};
+use super::scenario::Layout;
 use crate::machine::peers;
 use crate::volume::{Commit, StateBuilder, Volume};
+
+/// The protocol of the forms that upgraded nodes write.
+const CURRENT_PROTOCOL: MinProtocol = MinProtocol::V4;
 
 pub(super) struct SimulatedMember {
     pub(super) replica: Replica,
@@ -29,7 +32,7 @@ pub(super) struct SimulatedMember {
     pub(super) incoming: Option<(StateBuilder, OpMask)>,
     pub(super) copy: (Volume, OpMask),
     pub(super) skew_ms: i64,
-    pub(super) is_old: bool,
+    pub(super) release: Release,
     id: NodeId,
     started: Millis,
 }
@@ -49,7 +52,7 @@ impl SimulatedMember {
             incoming: None,
             copy: (Volume::default(), 0),
             skew_ms: 0,
-            is_old: layout.forms != Forms::New,
+            release: layout.forms.first_release(),
             id,
             started: time,
         };
@@ -67,13 +70,17 @@ impl SimulatedMember {
     }
 
     fn start(&mut self, time: Millis) {
-        self.set_old(self.is_old);
+        self.set_release(self.release);
         self.feed(Input::Tick, time);
     }
 
-    pub(super) fn set_old(&mut self, is_old: bool) {
-        self.is_old = is_old;
-        self.replica.set_writable(if is_old { MinProtocol::V3 } else { MinProtocol::V4 });
+    pub(super) fn set_release(&mut self, release: Release) {
+        self.release = release;
+        self.replica.set_writable(match release {
+            Release::V0_2 => MinProtocol::V3,
+            Release::V0_3 => MinProtocol::V4,
+            Release::Current => CURRENT_PROTOCOL,
+        });
     }
 
     /// Returns what its clocks show at the true time.
@@ -130,7 +137,7 @@ impl SimulatedMember {
 fn replica(id: NodeId, layout: Layout, seed: Seed, recovered: Recovered) -> Replica {
     let peers = peers(id, layout.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
     let mut options = ReplicaOptions::new("simulated", id, peers);
-    options.max_removed_elements = layout.max_removed_elements as u64;
+    options.max_removed_elements = layout.size_limit as u64;
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;

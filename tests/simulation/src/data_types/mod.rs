@@ -12,11 +12,13 @@ mod ports;
 mod rare_paths;
 pub mod scenario;
 mod score_order;
+#[cfg(test)]
+mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use causeway_checker::data_types::{Datum, FOREVER, KeyOracle, Millis, OpMask, RedisCommand, ValueKind};
+use causeway_checker::data_types::{Datum, FOREVER, KeyOracle, Millis, OpMask, RedisCommand, Release, ValueKind};
 use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::replica::{Effect, Op, Seed};
@@ -130,7 +132,7 @@ impl SmallCluster {
                 self.durable.clear();
                 self.nodes[node].skew_ms = skew_ms;
             }
-            Move::Upgrade(node) => self.nodes[node].set_old(false),
+            Move::Upgrade(node) => self.nodes[node].set_release(Release::Current),
         }
         Ok(())
     }
@@ -210,7 +212,9 @@ impl SmallCluster {
         self.say(|| "--- everything is healed".to_owned());
         for node in &mut self.nodes {
             node.skew_ms = 0;
-            node.set_old(node.is_old && self.layout.forms == scenario::Forms::OldInSecret);
+            if !self.layout.forms.is_secret() {
+                node.set_release(Release::Current);
+            }
         }
         self.deliver_everywhere()?;
         let last = self.rng.usize(0..self.layout.nodes);

@@ -2,7 +2,7 @@
 
 mod ordered;
 
-use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Scalar, ValueKind};
+use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
 use fastrand::Rng;
 use ordered::OrderedClients;
 
@@ -17,6 +17,9 @@ const BASE_BIT: u32 = 48;
 /// Errors of wall clocks: within the minute in which clocks agree, just beyond it, and far beyond it.
 const SKEWS_MS: [i64; 6] = [0, 700, 9_000, 45_000, 90_000, 86_400_000];
 
+/// Most are so small that ordinary requests exceed them.
+const SIZE_LIMITS: [usize; 6] = [1, 2, 1, 2, 3, 10_000];
+
 #[derive(Clone, Debug)]
 pub struct TypesScenario {
     pub seed: u64,
@@ -29,7 +32,8 @@ pub struct TypesScenario {
 pub struct Layout {
     pub nodes: usize,
     pub keys: usize,
-    pub max_removed_elements: usize,
+    /// The value of every limit that counts elements. The oracle does not know it.
+    pub size_limit: usize,
     pub forms: Forms,
 }
 
@@ -37,15 +41,30 @@ pub struct Layout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forms {
     New,
-    /// Those of release 0.2.0, until each node is upgraded.
-    OldAtFirst,
-    /// Those of release 0.2.0, and the oracle does not know. It must find their faults.
-    OldInSecret,
+    /// Those of an earlier release, until each node is upgraded.
+    OldAtFirst(Release),
+    /// Those of an earlier release, and the oracle does not know. It must find their faults.
+    OldInSecret(Release),
 }
 
 impl Forms {
     pub fn of(seed: u64) -> Self {
-        if seed % 8 == 7 { Self::OldAtFirst } else { Self::New }
+        match seed % 8 {
+            6 => Self::OldAtFirst(Release::V0_3),
+            7 => Self::OldAtFirst(Release::V0_2),
+            _ => Self::New,
+        }
+    }
+
+    pub(super) fn first_release(self) -> Release {
+        match self {
+            Self::New => Release::Current,
+            Self::OldAtFirst(release) | Self::OldInSecret(release) => release,
+        }
+    }
+
+    pub(super) fn is_secret(self) -> bool {
+        matches!(self, Self::OldInSecret(_))
     }
 }
 
@@ -142,6 +161,8 @@ struct ScenarioGenerator {
     unit: Millis,
     has_ends: bool,
     has_http: bool,
+    /// Whether increments may be zero. Each size limit occurs with them.
+    has_zeros: bool,
     has_wrong_clocks: bool,
     has_restores: bool,
     has_transfers: bool,
@@ -164,13 +185,19 @@ pub fn generate_with(seed: u64, forms: Forms, types: Types) -> TypesScenario {
     let mut generator = ScenarioGenerator::new(seed, forms, types);
     let count = generator.rng.usize(16..40);
     let mut moves = Vec::with_capacity(2 * count);
-    if forms == Forms::OldAtFirst {
+    if forms == Forms::OldAtFirst(Release::V0_2) {
         generator.old_phase(&mut moves);
     }
     for _ in 0..count {
         moves.push((generator.pause(), generator.any_move()));
         if let Some((_, Move::Request { node, .. })) = moves.last().filter(|_| generator.has_slow_disks) {
             moves.extend(generator.rng.bool().then_some((0, Move::NextCommit(*node))));
+        }
+    }
+    if forms == Forms::OldAtFirst(Release::V0_3) {
+        for node in 0..generator.layout.nodes {
+            let place = generator.rng.usize(moves.len() / 4..moves.len());
+            moves.insert(place, (0, Move::Upgrade(node)));
         }
     }
     TypesScenario { seed, layout: generator.layout, moves }
@@ -191,12 +218,10 @@ impl ScenarioGenerator {
     fn new(seed: u64, forms: Forms, types: Types) -> Self {
         use KeyUsage::{All, Counter, Hash, HashOfCounters, List, Mixed, Set, SortedSet, String};
         let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
-        let layout = Layout {
-            nodes: *pick(&mut rng, &[2, 3, 3, 3, 3, 4]),
-            keys: *pick(&mut rng, &[1, 1, 1, 2]),
-            max_removed_elements: *pick(&mut rng, &[1, 2, 10_000, 10_000, 10_000, 10_000]),
-            forms,
-        };
+        let nodes = *pick(&mut rng, &[2, 3, 3, 3, 3, 4]);
+        let keys = *pick(&mut rng, &[1, 1, 1, 2]);
+        let limit_choice = rng.usize(0..SIZE_LIMITS.len());
+        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms };
         let usages: &[_] = match types {
             Types::Unordered => {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]
@@ -209,6 +234,7 @@ impl ScenarioGenerator {
             unit: *pick(&mut rng, &[1, 1, 1_000]),
             has_ends: rng.u8(0..4) > 0,
             has_http: rng.u8(0..3) == 0,
+            has_zeros: limit_choice >= 2,
             has_wrong_clocks: rng.u8(0..4) == 0,
             has_restores: rng.u8(0..3) == 0,
             has_transfers: rng.bool(),
@@ -223,7 +249,7 @@ impl ScenarioGenerator {
         }
     }
 
-    /// Mostly, the old release stored its data without conflicts, so that the five rules hold on top of it.
+    /// Mostly, release 0.2.0 stored its data without conflicts, so that the five rules hold on top of it.
     fn old_phase(&mut self, moves: &mut Vec<(Millis, Move)>) {
         let is_orderly = self.rng.u8(0..4) > 0;
         for _ in 0..self.rng.usize(2..8) {
@@ -282,8 +308,8 @@ impl ScenarioGenerator {
 
     /// The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
     fn adds_zero(&mut self) -> bool {
-        let is_certain = !self.has_ends && !self.has_http && self.layout.max_removed_elements >= NAMES;
-        is_certain && self.rng.u8(0..8) == 0
+        let is_certain = !self.has_ends && !self.has_http && self.layout.forms.first_release() != Release::V0_3;
+        self.has_zeros && is_certain && self.rng.u8(0..8) == 0
     }
 
     fn amount(&mut self) -> i64 {

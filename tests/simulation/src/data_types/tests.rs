@@ -1,0 +1,90 @@
+//! Scenarios in which a removal by time loses or repeats writes, although all nodes and clocks are healthy.
+
+use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Ordered, Put, Raise, Read, Remove};
+use causeway_checker::data_types::ValueKind::{Hash, List, Set};
+use causeway_checker::data_types::{OrderedCommand, Release, Scalar, Side};
+
+use super::play;
+use super::scenario::Move::DeliverEverywhere;
+use super::scenario::{Forms, KeyCall, Layout, Move, TypesScenario};
+
+const A: usize = 0;
+const B: usize = 1;
+const PAUSE_MS: u64 = 10;
+
+fn transaction(node: usize, commands: &[(usize, RedisCommand)]) -> Move {
+    Move::Request { node, call: KeyCall::Commands(commands.to_vec()), commits: true }
+}
+
+fn on_one_key(node: usize, commands: &[RedisCommand]) -> Move {
+    transaction(node, &Vec::from_iter(commands.iter().map(|command| (0, *command))))
+}
+
+fn push(name: usize) -> RedisCommand {
+    Ordered(List, OrderedCommand::Push(Side::Last, name))
+}
+
+fn add_member(name: usize) -> RedisCommand {
+    Put(Set, name, Scalar::Member)
+}
+
+/// Asserts that the forms of 0.3.0 break a property, that the oracle excuses them if it knows, and that new forms pass.
+fn assert_only_clearings_break(property: &str, moves: &[Move]) {
+    let broken = |forms| {
+        let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms };
+        let moves = moves.iter().map(|next| (PAUSE_MS, next.clone())).collect();
+        let (_, report) = play(&TypesScenario { seed: 0, layout, moves }, false);
+        report.violations.first().map(|violation| violation.property)
+    };
+    assert_eq!(broken(Forms::OldInSecret(Release::V0_3)), Some(property), "old forms, judged as new ones");
+    assert_eq!(broken(Forms::OldAtFirst(Release::V0_3)), None, "old forms");
+    assert_eq!(broken(Forms::New), None, "new forms");
+}
+
+#[test]
+fn delete_of_several_lists_keeps_a_concurrent_push() {
+    let moves = [
+        transaction(A, &[(0, push(0)), (0, push(1)), (1, push(0)), (1, push(1))]),
+        DeliverEverywhere,
+        transaction(B, &[(1, push(2))]),
+        transaction(A, &[(0, Read), (0, Del), (1, Read), (1, Del)]),
+    ];
+    assert_only_clearings_break("nothing-lost", &moves);
+}
+
+#[test]
+fn delete_of_a_hash_with_many_former_fields_undoes_increments() {
+    let moves = [
+        on_one_key(A, &[Raise(Hash, 0, 1), Raise(Hash, 1, 2), Raise(Hash, 2, 4)]),
+        DeliverEverywhere,
+        on_one_key(B, &[Remove(Hash, 0), Remove(Hash, 1)]),
+        on_one_key(B, &[Read, Del]),
+        on_one_key(A, &[Raise(Hash, 2, 8)]),
+    ];
+    assert_only_clearings_break("removed-stays-away", &moves);
+}
+
+#[test]
+fn concurrent_members_of_an_expired_set_both_stay() {
+    let moves = [
+        on_one_key(A, &[add_member(0), add_member(1), add_member(2), Expire(PAUSE_MS)]),
+        DeliverEverywhere,
+        on_one_key(A, &[add_member(3)]),
+        on_one_key(B, &[add_member(0)]),
+    ];
+    assert_only_clearings_break("nothing-lost", &moves);
+}
+
+#[test]
+fn last_pop_after_a_large_delete_keeps_a_concurrent_push() {
+    let moves = [
+        on_one_key(A, &[push(0), push(1), push(2)]),
+        on_one_key(A, &[Del]),
+        DeliverEverywhere,
+        on_one_key(B, &[push(3)]),
+        DeliverEverywhere,
+        on_one_key(B, &[push(4)]),
+        on_one_key(A, &[Ordered(List, OrderedCommand::Pop(Side::First))]),
+    ];
+    assert_only_clearings_break("nothing-lost", &moves);
+}
