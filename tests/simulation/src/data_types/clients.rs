@@ -149,6 +149,7 @@ impl SmallCluster {
             return None;
         }
         let (member, write) = (&mut self.nodes[node], Write { replaces, ..Write::new(entries) });
+        let staged = member.staged.len();
         match member.feed(Input::Write { request: RequestId(0), write }, self.time).pop() {
             Some(Effect::Written {
                 outcome: Err(WriteError::NotACounter { .. } | WriteError::NothingExpired), ..
@@ -158,7 +159,7 @@ impl SmallCluster {
             Some(refusal) => panic!("the write is valid, but {refusal:?}"),
             None => {}
         }
-        let append = member.staged.last().expect("an accepted write is staged").clone();
+        let append = member.staged.get(staged).expect("an accepted write is staged").clone();
         let op = format::op::decode(&format::op::encode(&append.op)).expect("as it was encoded");
         self.ops.push((op.into(), member.held));
         member.held |= 1 << (self.ops.len() - 1);

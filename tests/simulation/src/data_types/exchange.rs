@@ -29,9 +29,22 @@ impl SmallCluster {
             sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");
         let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
         let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
-        let receiver = &mut self.nodes[to];
-        let (held, before) = (receiver.held, receiver.replica.view().double_pops);
-        receiver.feed(Input::Push { request: RequestId(0), push }, self.time);
+        self.receive(to, Input::Push { request: RequestId(0), push })
+    }
+
+    /// Gives a node an input that may let it stage ops of its peers. Its appends tell which ops it then holds.
+    fn receive(&mut self, node: usize, input: Input) -> Judgement {
+        let receiver = &mut self.nodes[node];
+        let held = receiver.held;
+        let before = receiver.replica.view().double_pops;
+        let staged = receiver.staged.len();
+        receiver.feed(input, self.time);
+        let mut ops: OpMask = 0;
+        for append in &receiver.staged[staged..] {
+            // An earlier op with this dot was lost in a restart.
+            let number = self.ops.iter().rposition(|(op, _)| op.dot == append.op.dot);
+            ops |= 1 << number.expect("a node has accepted the op");
+        }
         receiver.held |= ops;
         let double_pops = receiver.replica.view().double_pops - before;
         let certain = OpArrival { held, own: receiver.own, arrived: ops, double_pops }.judge(&self.oracles)?;
@@ -45,7 +58,9 @@ impl SmallCluster {
     pub(super) fn deliver_everywhere(&mut self) -> Judgement {
         (0..self.nodes.len()).try_for_each(|node| self.commit(node))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(node, 0, None))?;
-        (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))
+        (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))?;
+        assert!(self.nodes.iter().all(|node| node.durable == self.nodes[0].durable), "a node has not staged all ops");
+        Ok(())
     }
 
     /// Lets a peer answer a node's digest. The digest that waits may be old, so the peer answers the next one, too.
@@ -120,8 +135,8 @@ impl SmallCluster {
         let is_behind = builder.position() < member.volume.checkpoint().position;
         self.record.coverage.count_if(has_scores && is_behind, "ops replayed over a score index");
         let installed = member.volume.install(builder);
-        member.feed(Input::Installed(installed.into()), self.time);
         (member.durable, member.held) = (member.durable | ops, member.held | ops);
+        self.receive(node, Input::Installed(installed.into()))?;
         self.observe(node)
     }
 }
