@@ -46,7 +46,9 @@ impl FactBounds<'_> {
         let last_write = self.iter().map(|event| event.times.latest).max().unwrap_or(0);
         // Exception `whole-value`: a write that keeps the end can take it over from a value of another type.
         let is_carried = |end| self.iter().any(|event| event.end == end && event.is_of(kind));
-        let setters = self.iter().filter(|it| it.intent.sets_end && (self.can_end(it, kind) || is_carried(it.end)));
+        // Exception `copies`: a copied end competes, but it is only as new as it was at its source.
+        let setters = self.iter().filter(|it| it.intent.sets_end || it.has_copy);
+        let setters = setters.filter(|it| self.can_end(it, kind) || is_carried(it.end));
         let holds = |setter: &&KeyEvent| {
             // Exception `old-end`.
             let is_default = setter.intent.resets && setter.end == FOREVER;
@@ -56,6 +58,7 @@ impl FactBounds<'_> {
                 && setter.is_in(self.kept_ends & !self.threatened(kind))
                 && (setter.bit | setter.reach.renews_listed) & shown != 0
                 && setter.end > last_write
+                && setter.intent.sets_end
                 && !is_default
                 && setters.clone().all(|other| other.bit == setter.bit || outranks(setter, other))
         };

@@ -81,6 +81,8 @@ pub(super) struct KeyEvent {
     /// Its past has ops that it had not seen, or release 0.2.0 wrote it. Together, these two make a key inexact.
     pub(super) has_context: bool,
     pub(super) is_old: bool,
+    /// Whether its end may be one that was set for another key.
+    pub(super) has_copy: bool,
 }
 
 /// When an event happened. The bounds differ only if clocks are wrong.

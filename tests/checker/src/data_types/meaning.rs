@@ -4,7 +4,7 @@ use super::bounds::FactBounds;
 use super::event::{Consequences, EventTimes, Intent, KEY, KeyEvent, SLOTS, mask, slots_of};
 use super::explain::{ClientPort, Explanation};
 use super::reading::{FOREVER, KINDS, Millis, PortReadings, Scalar, ValueKind, ValueReading};
-use super::request::{Execution, KeyRequest, OpIdentity, OpMask, Release};
+use super::request::{ClockBounds, Execution, KeyRequest, OpIdentity, OpMask, Release};
 
 /// For this long, nodes remember which increments a reset had seen.
 const WEEK: Millis = 7 * 86_400_000;
@@ -49,6 +49,7 @@ impl Interpreter<'_> {
             kinds,
             end,
             reach,
+            has_copy: request.has_copy(),
             has_context: context.is_some(),
             is_old: *release == Release::V0_2,
         }
@@ -68,11 +69,17 @@ impl Interpreter<'_> {
             let life = self.past.among((facts | self.past.may_end) & !self.past.expired(kind, false));
             since = life.filter(|it| it.is_of(kind)).map(|it| it.times.since).fold(since, Millis::min);
         }
+        // Exception `wrong-clock`: the source of a copy may be ahead.
+        let source = if self.execution.request.has_copy() { self.execution.clocks } else { ClockBounds::default() };
         EventTimes {
             earliest,
             latest,
-            raised: self.past.iter().map(|it| it.times.raised).fold(latest, Millis::max),
-            stamp_limit: self.past.iter().map(|it| it.times.stamp_limit + 1).fold(self.op.hlc, u64::max),
+            raised: self.past.iter().map(|it| it.times.raised).fold(latest.max(source.time), Millis::max),
+            stamp_limit: self
+                .past
+                .iter()
+                .map(|it| it.times.stamp_limit + 1)
+                .fold(self.op.hlc.max(source.stamp + 1), u64::max),
             since,
         }
     }

@@ -39,6 +39,7 @@
 //! |---|---|
 //! | `whole-value` | `SET … KEEPTTL` writes a whole value, so the newest wins, with the end that its node knew. |
 //! | `same-bytes` | A `SET … EX` of unchanged bytes is a renewal, so it loses against any write elsewhere. |
+//! | `copies` | `RENAME`, `COPY` and `LMOVE` write what their node shows. Two nodes that move the same element leave it twice. |
 //! | `old-end` | A key that is deleted and made anew without an end can get the old end back from a concurrent writer. |
 //! | `expired-key` | The removal of an expired key is a removal by rule 1. A key that the other side of a partition renewed keeps only what that side wrote, and a counter that side's whole part. |
 //! | `week` | After a partition of more than a week, increments that a reset had seen may return. |
@@ -76,7 +77,8 @@ pub use reading::{
 };
 use redis::RedisKey;
 pub use request::{
-    Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply, Release, Side,
+    ClockBounds, Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply,
+    Release, Side,
 };
 
 use crate::Violation;
@@ -109,6 +111,17 @@ struct Expectation {
     written: PortReadings,
     placements: Vec<Placement>,
     pops: RequestPops,
+}
+
+impl ClockBounds {
+    pub fn of(oracles: &[KeyOracle], ops: OpMask) -> Self {
+        let mut bounds = Self::default();
+        for event in oracles.iter().flat_map(|oracle| &oracle.events).filter(|event| event.is_in(ops)) {
+            bounds.time = bounds.time.max(event.times.raised);
+            bounds.stamp = bounds.stamp.max(event.times.stamp_limit);
+        }
+        bounds
+    }
 }
 
 impl KeyOracle {

@@ -44,6 +44,11 @@ impl RedisKey {
                 removed.iter().try_for_each(|(name, _)| self.remove(kind, *name).map(drop))?;
                 removed.to_vec()
             }
+            OrderedCommand::Keep(ranks) => {
+                all.drain(ranks.within(all.len()));
+                all.iter().try_for_each(|(name, _)| self.remove(kind, *name).map(drop))?;
+                Vec::new()
+            }
             OrderedCommand::Range(ranks) => all[ranks.within(all.len())].to_vec(),
             OrderedCommand::Scores(min, max, side) => {
                 all.retain(|(_, score)| (min.map(Scalar::Number), max.map(Scalar::Number)).contains(score));

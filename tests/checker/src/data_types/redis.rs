@@ -58,6 +58,10 @@ impl RedisKey {
             }
             RedisCommand::Get(kind, name) => RedisReply::Value(value_of(&self.elements(kind)?, name)),
             RedisCommand::Read => RedisReply::Whole(self.value),
+            RedisCommand::CopyOf(source) => {
+                self.copy(source);
+                RedisReply::Flag(true)
+            }
             RedisCommand::Ordered(kind, command) => self.execute_ordered(kind, command)?,
         })
     }
@@ -94,6 +98,20 @@ impl RedisKey {
 
     fn delete(&mut self) {
         (self.value, self.intent) = (None, Intent::of_delete());
+    }
+
+    /// Exception `copies`: a copy overwrites the key with plain values, also where the source has sums.
+    fn copy(&mut self, source: ValueReading) {
+        self.delete();
+        self.pops.lasting.clear();
+        self.value = Some(source);
+        self.intent.writes_value = true;
+        if let Datum::Plain(value) = source.datum {
+            self.intent.writes[KEY] = Some(value);
+        }
+        for (name, value) in source.datum.elements() {
+            self.intent.overwrite(element_slot(source.datum.kind(), name), Some(value));
+        }
     }
 
     fn renew(&mut self, end: Millis) -> bool {

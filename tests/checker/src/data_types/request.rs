@@ -32,6 +32,8 @@ pub enum RedisCommand {
     Get(ValueKind, usize),
     /// `GET`, or all elements and their number; and `PEXPIRETIME`.
     Read,
+    /// The key is the destination of `COPY` or `RENAME`. The oracle of the source judges the value, as the reply to a read.
+    CopyOf(ValueReading),
     Ordered(ValueKind, OrderedCommand),
 }
 
@@ -46,8 +48,10 @@ pub enum OrderedCommand {
     Replace(usize, Scalar),
     /// `LPOP`, `RPOP`, `ZPOPMIN` or `ZPOPMAX`.
     Pop(Side),
-    /// `LREM`, `LTRIM` or `ZREMRANGEBYRANK`.
+    /// `LREM` or `ZREMRANGEBYRANK`.
     Trim(RankRange),
+    /// `LTRIM`, which removes all other ranks.
+    Keep(RankRange),
     /// `LRANGE` or `ZRANGE`.
     Range(RankRange),
     /// `ZRANK` of a name.
@@ -119,6 +123,13 @@ pub enum KeyRequest {
     Removal,
 }
 
+impl KeyRequest {
+    pub(super) fn has_copy(&self) -> bool {
+        let Self::Commands(commands) = self else { return false };
+        commands.iter().any(|(command, _)| matches!(command, RedisCommand::CopyOf(_)))
+    }
+}
+
 /// A request, and the circumstances in which a node carried it out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Execution {
@@ -130,6 +141,15 @@ pub struct Execution {
     /// The node's cluster time.
     pub now: Millis,
     pub release: Release,
+    /// The bounds for the ops of all keys in `past`. A copy carries times from one key to another.
+    pub clocks: ClockBounds,
+}
+
+/// No op of a set has a later time, or has set an end with a later stamp.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClockBounds {
+    pub(super) time: Millis,
+    pub(super) stamp: u64,
 }
 
 /// The release whose forms a node writes: that of its oldest peer.

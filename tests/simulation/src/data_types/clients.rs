@@ -2,7 +2,8 @@
 
 use causeway_checker::Violation;
 use causeway_checker::data_types::{
-    Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, Release, ValueKind, ValueReading,
+    ClockBounds, Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, Release, ValueKind,
+    ValueReading,
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
@@ -10,7 +11,8 @@ use causeway_protocol::types::{Add, Change, Key, Life, Value};
 
 use super::member::SimulatedMember;
 use super::ports;
-use super::scenario::KeyCall;
+use super::scenario::{KeyCall, KeyCommand};
+use super::transaction::RecordedTransaction;
 use super::{Judgement, SmallCluster, located, rare_paths, score_order};
 use crate::session::dot;
 
@@ -20,6 +22,18 @@ pub(super) struct Submission {
     pub(super) replaces: Replaces,
     /// For each key, by its number. The answers to adds and touches are not filled in yet.
     pub(super) requests: Vec<(usize, KeyRequest)>,
+}
+
+/// Whether clients send a command while a peer runs 0.2.0. The Redis port then writes no collections but hashes.
+fn has_old_form(command: &KeyCommand) -> bool {
+    let KeyCommand::Single(command) = command else { return false };
+    match *command {
+        RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
+            kind == ValueKind::Hash
+        }
+        RedisCommand::Ordered(..) => false,
+        _ => true,
+    }
 }
 
 impl SmallCluster {
@@ -36,7 +50,8 @@ impl SmallCluster {
                     return Ok(());
                 }
                 self.record.coverage.count("string written again");
-                self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])?
+                let command = RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false };
+                self.transact(node, &[(key, command.into())])?
             }
             KeyCall::Put { key, value, ttl, has_context } => {
                 let change = Change::Set(Value::from_bytes(&ports::bytes(value)), Life::For(ports::ttl(ttl)));
@@ -61,29 +76,20 @@ impl SmallCluster {
         self.nodes[node].with_staged(self.time, |records, now| ports::read(records, &self.keys[key], now.0))
     }
 
-    fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Result<Submission, Violation> {
-        // While a peer runs 0.2.0, the Redis port writes no collections but hashes.
+    fn transact(&mut self, node: usize, commands: &[(usize, KeyCommand)]) -> Result<Submission, Violation> {
         let is_old = self.nodes[node].release == Release::V0_2;
-        let is_refused = |command: &RedisCommand| match *command {
-            RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
-                is_old && kind != ValueKind::Hash
-            }
-            RedisCommand::Ordered(..) => is_old,
-            _ => false,
-        };
-        let mut replies = vec![Vec::new(); self.keys.len()];
-        let entries = self.nodes[node].transact(self.time, |mut keys| {
-            for (key, command) in commands.iter().filter(|(_, command)| !is_refused(command)) {
+        let submission = self.nodes[node].transact(self.time, |keyspace| {
+            let mut transaction = RecordedTransaction::new(keyspace, &self.keys);
+            for (key, command) in commands.iter().filter(|(_, command)| !is_old || has_old_form(command)) {
+                transaction.execute(*key, *command, &mut self.record.coverage);
                 let name = &self.keys[*key];
-                replies[*key].push((*command, ports::execute(&mut keys, name, *command)));
-                score_order::check_spans(&keys, name).map_err(|violation| located(violation, node, name))?;
+                score_order::check_spans(&transaction.keyspace, name)
+                    .map_err(|violation| located(violation, node, name))?;
             }
-            Ok(keys.into_changes().expect("the commands are valid and small"))
+            Ok(transaction.finish())
         })?;
-        self.record.coverage.count_if(entries.len() > 1, "transaction of several keys");
-        let replies = replies.into_iter().enumerate().filter(|(_, replies)| !replies.is_empty());
-        let requests = replies.map(|(key, replies)| (key, KeyRequest::Commands(replies))).collect();
-        Ok(Submission { entries, replaces: Replaces::Held, requests })
+        self.record.coverage.count_if(submission.entries.len() > 1, "transaction of several keys");
+        Ok(submission)
     }
 
     /// A client whose context the node does not include writes without one.
@@ -107,6 +113,7 @@ impl SmallCluster {
         let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
         let SimulatedMember { held: past, release, .. } = self.nodes[node];
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };
+        let clocks = ClockBounds::of(&self.oracles, past);
         let append = self.write(node, entries, replaces);
         // A client of HTTP gets its results with the commit.
         let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
@@ -130,7 +137,7 @@ impl SmallCluster {
                 _ => {}
             }
             let op = written.map(|op| OpIdentity { number: self.ops.len() - 1, dot: dot(op.dot), hlc: op.hlc.0 });
-            let execution = Execution { request, op, past, now, release };
+            let execution = Execution { request, op, past, now, release, clocks };
             self.say(|| format!("node{node}, k{key}: {execution:?}"));
             let (name, oracle) = (&self.keys[key], &mut self.oracles[key]);
             let outcome = self.nodes[node].with_staged(self.time, |records, _| {

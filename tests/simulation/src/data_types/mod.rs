@@ -14,6 +14,7 @@ pub mod scenario;
 mod score_order;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -226,7 +227,7 @@ impl SmallCluster {
                 volume.siblings(name).is_ok_and(|all| all.iter().any(|it| matches!(it.value, Value::OldMap(_))));
             let has_hash = values.iter().any(|it| matches!(it.datum, Datum::Collection { kind: ValueKind::Hash, .. }));
             if values.iter().any(|value| value.end == FOREVER) || (has_old_map && !has_hash) {
-                self.request(last, &KeyCall::Commands(vec![(key, RedisCommand::Del)]))?;
+                self.request(last, &KeyCall::Commands(vec![(key, RedisCommand::Del.into())]))?;
             }
         }
         self.commit(last)?;

@@ -3,7 +3,7 @@
 use causeway_checker::data_types::{OrderedCommand, RankRange, RedisReply, Scalar, Side};
 use causeway_protocol::types::{Cause, CollectionType, Element, End, Keyspace, KeyspaceError, Span};
 
-use super::ports::{list_value, named_value, names, score};
+use super::ports::{list_value, named_value, names, score, trim};
 
 pub(super) fn execute(
     keys: &mut Keyspace<'_>,
@@ -36,6 +36,11 @@ pub(super) fn execute(
                 keys.remove_element_for(Some(Cause::Trim), key, kind, &element.name)?;
             }
             removed
+        }
+        OrderedCommand::Keep(ranks) => {
+            let kept = ranks.within(keys.len(key, kind)? as usize);
+            trim(keys, key, kept.start as u64..kept.end as u64)?;
+            Vec::new()
         }
         OrderedCommand::Range(ranks) => ranked(keys, key, kind, ranks)?,
         OrderedCommand::Rank(name) => {

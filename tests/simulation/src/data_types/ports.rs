@@ -1,12 +1,14 @@
 //! What the two ports make of the records, in the checker's own types. Commands use the keyspace as the Redis port does.
 
+use std::ops::Range;
+
 use causeway_checker::data_types::{
     Datum, FOREVER, Millis, NAMES, NamedValue, PortReadings, RedisCommand, RedisReply, Scalar, ValueKind, ValueReading,
 };
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{
-    CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, Name, NameRange, Score,
-    ShownValue, Ttl, whole_number,
+    Cause, CollectionType, Element, Item, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, Life, Name, NameRange,
+    Score, ShownValue, Ttl, whole_number,
 };
 
 use super::ordered;
@@ -116,7 +118,7 @@ pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> PortReadi
     PortReadings { redis, http }
 }
 
-fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, KeyspaceError> {
+pub(super) fn read_whole(keys: &Keyspace<'_>, key: &str) -> Result<Option<ValueReading>, KeyspaceError> {
     let Some(item) = keys.get(key)? else { return Ok(None) };
     let datum = match item.collection().map(|it| it.kind) {
         Some(kind) => collection(kind, keys.len(key, kind)?, keys.elements(key, kind, &NameRange::of(kind))?.flatten()),
@@ -193,8 +195,21 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
         RedisCommand::Raise(kind, name, amount) => raise(keys, key, collection_type(kind), name, amount)?,
         RedisCommand::Get(kind, name) => RedisReply::Value(element(keys, key, collection_type(kind), name)?),
         RedisCommand::Read => RedisReply::Whole(read_whole(keys, key)?),
+        RedisCommand::CopyOf(_) => unreachable!("a copy is a command on two keys"),
         RedisCommand::Ordered(kind, command) => ordered::execute(keys, key, collection_type(kind), command)?,
     })
+}
+
+/// `LTRIM`. The `kept` ranks lie within the list. They may be none or all, and the key may have no value.
+pub(super) fn trim(keys: &mut Keyspace<'_>, key: &str, kept: Range<u64>) -> Result<(), KeyspaceError> {
+    let kind = CollectionType::List;
+    let all = keys.elements(key, kind, &NameRange::of(kind))?.collect::<Result<Vec<_>, _>>()?;
+    for (rank, element) in (0..).zip(all) {
+        if !kept.contains(&rank) {
+            keys.remove_element_for(Some(Cause::Trim), key, kind, &element.name)?;
+        }
+    }
+    Ok(())
 }
 
 fn element(keys: &Keyspace<'_>, key: &str, kind: CollectionType, name: usize) -> Result<Option<Scalar>, KeyspaceError> {

@@ -1,9 +1,12 @@
 //! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
 
+mod bulk;
+mod moves;
 mod ordered;
 
 use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
 use fastrand::Rng;
+pub use moves::{KeyCall, KeyCommand, Move};
 use ordered::OrderedClients;
 
 use crate::schedule::pick;
@@ -75,66 +78,10 @@ pub enum Types {
     Unordered,
     /// Sorted sets and lists, and on some keys all types.
     Ordered,
-}
-
-/// Numbers are nodes, unless they have a name.
-#[derive(Clone, Debug)]
-pub enum Move {
-    /// Unless the node `commits`, the op stays staged until its next commit.
-    Request {
-        node: usize,
-        call: KeyCall,
-        commits: bool,
-    },
-    /// The node finishes the commit that it has begun, and begins one with the ops that it has staged since.
-    NextCommit(usize),
-    /// The client of HTTP reads at a node, and keeps the context.
-    ReadContext(usize),
-    /// `choice` selects one of the ops that the receiver lacks. It gets that op and those that it depends on.
-    Deliver {
-        from: usize,
-        to: usize,
-        choice: Option<usize>,
-    },
-    DeliverEverywhere,
-    /// The node asks its peers, but for the one that is `away`, for their clocks and ops. Then it removes what is due.
-    Remove {
-        node: usize,
-        away: Option<usize>,
-        gets_ops: bool,
-    },
-    BeginTransfer {
-        from: usize,
-        to: usize,
-    },
-    Install(usize),
-    Restart(usize),
-    Copy(usize),
-    /// Starts the node on its copy, or on an empty volume if it has none.
-    Restore(usize),
-    Clock(usize, i64),
-    Upgrade(usize),
-}
-
-/// A client's request. Numbers are keys.
-#[derive(Clone, Debug)]
-pub enum KeyCall {
-    /// A pipeline or a `MULTI`.
-    Commands(Vec<(usize, RedisCommand)>),
-    /// `SET … EX` of the bytes that the key holds, if it holds only a string.
-    SetAgain(usize, Millis),
-    Put {
-        key: usize,
-        value: Scalar,
-        ttl: Millis,
-        has_context: bool,
-    },
-    Delete {
-        key: usize,
-        has_context: bool,
-    },
-    Touch(usize, Millis),
-    Add(usize, i64, Option<Millis>),
+    /// Collections that clients fill, trim and remove as a whole, also several in one op.
+    Bulk,
+    /// Like `Bulk`, but with all types, which clients also copy and rename.
+    Copied,
 }
 
 /// What clients mostly do with a key.
@@ -155,6 +102,7 @@ enum KeyUsage {
 struct ScenarioGenerator {
     rng: Rng,
     layout: Layout,
+    types: Types,
     usages: Vec<KeyUsage>,
     names: usize,
     /// All durations are multiples of this. If it is large, ends and writes often have the same time.
@@ -177,7 +125,8 @@ struct ScenarioGenerator {
 }
 
 pub fn generate(seed: u64) -> TypesScenario {
-    let types = if seed / 8 % 2 == 1 { Types::Ordered } else { Types::Unordered };
+    let all = [Types::Unordered, Types::Ordered, Types::Unordered, Types::Ordered, Types::Bulk, Types::Copied];
+    let types = all[(seed / 8) as usize % all.len()];
     generate_with(seed, Forms::of(seed), types)
 }
 
@@ -219,7 +168,14 @@ impl ScenarioGenerator {
         use KeyUsage::{All, Counter, Hash, HashOfCounters, List, Mixed, Set, SortedSet, String};
         let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
         let nodes = *pick(&mut rng, &[2, 3, 3, 3, 3, 4]);
-        let keys = *pick(&mut rng, &[1, 1, 1, 2]);
+        let keys = *pick(
+            &mut rng,
+            match types {
+                Types::Unordered | Types::Ordered => &[1, 1, 1, 2],
+                Types::Bulk => &[1, 1, 2, 3],
+                Types::Copied => &[2, 2, 2, 3],
+            },
+        );
         let limit_choice = rng.usize(0..SIZE_LIMITS.len());
         let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms };
         let usages: &[_] = match types {
@@ -227,13 +183,16 @@ impl ScenarioGenerator {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]
             }
             Types::Ordered => &[SortedSet, SortedSet, List, List, All],
+            Types::Bulk => &[HashOfCounters, HashOfCounters, Set, SortedSet, List, List, List, List, All],
+            // All keys have one usage, so that commands fit the copies.
+            Types::Copied => &[*pick(&mut rng, &[Counter, HashOfCounters, Set, SortedSet, List, List, All])],
         };
         Self {
             usages: (0..layout.keys).map(|_| *pick(&mut rng, usages)).collect(),
             names: rng.usize(2..=NAMES),
             unit: *pick(&mut rng, &[1, 1, 1_000]),
             has_ends: rng.u8(0..4) > 0,
-            has_http: rng.u8(0..3) == 0,
+            has_http: rng.u8(0..3) < if types == Types::Bulk { 2 } else { 1 },
             has_zeros: limit_choice >= 2,
             has_wrong_clocks: rng.u8(0..4) == 0,
             has_restores: rng.u8(0..3) == 0,
@@ -242,8 +201,9 @@ impl ScenarioGenerator {
             requests: rng.u8(40..70),
             increments: 0,
             values: 0,
-            has_slow_disks: types == Types::Ordered && rng.u8(0..3) == 0,
+            has_slow_disks: types != Types::Unordered && rng.u8(0..3) == 0,
             ordered: OrderedClients::new(layout.keys),
+            types,
             layout,
             rng,
         }
@@ -292,6 +252,7 @@ impl ScenarioGenerator {
                 Move::Clock(node, pick(&mut self.rng, &SKEWS_MS) * pick(&mut self.rng, &[-1, 1]))
             }
             20..23 if self.has_http => Move::ReadContext(node),
+            23..25 if self.has_http && self.types == Types::Bulk => Move::ReadContext(node),
             _ => Move::Deliver { from: other, to: node, choice: self.rng.bool().then(|| self.rng.usize(0..64)) },
         }
     }
@@ -346,6 +307,9 @@ impl ScenarioGenerator {
 
     fn call(&mut self) -> KeyCall {
         let key = self.rng.usize(0..self.layout.keys);
+        if matches!(self.types, Types::Bulk | Types::Copied) && self.rng.u8(0..3) > 0 {
+            return self.bulk_call(key);
+        }
         if self.has_http && self.rng.bool() {
             let (ttl, has_context) = (self.ttl(), self.rng.bool());
             match (self.usage(key), self.rng.u8(0..8)) {
@@ -362,7 +326,7 @@ impl ScenarioGenerator {
         let count = *pick(&mut self.rng, &[1, 1, 1, 1, 2, 2, 3, 5]);
         let command = |_| {
             let key = if self.rng.u8(0..4) == 0 { self.rng.usize(0..self.layout.keys) } else { key };
-            (key, self.command(key, count > 1))
+            (key, self.command(key, count > 1).into())
         };
         KeyCall::Commands((0..count).map(command).collect())
     }

@@ -13,7 +13,8 @@ const B: usize = 1;
 const PAUSE_MS: u64 = 10;
 
 fn transaction(node: usize, commands: &[(usize, RedisCommand)]) -> Move {
-    Move::Request { node, call: KeyCall::Commands(commands.to_vec()), commits: true }
+    let commands = commands.iter().map(|(key, command)| (*key, (*command).into())).collect();
+    Move::Request { node, call: KeyCall::Commands(commands), commits: true }
 }
 
 fn on_one_key(node: usize, commands: &[RedisCommand]) -> Move {

@@ -6,7 +6,7 @@ use causeway_checker::data_types::{
     LIST_NAMES, NAMES, OrderedCommand, RankRange, RedisCommand, Scalar, Side, ValueKind,
 };
 
-use super::ScenarioGenerator;
+use super::{ScenarioGenerator, Types};
 use crate::schedule::pick;
 
 /// Like [`BASE_BIT`](super::BASE_BIT), but so low that all sums of scores fit into the 53 bits of an `f64`.
@@ -64,18 +64,25 @@ impl ScenarioGenerator {
         if self.rng.bool() {
             self.ordered.list_choice = (self.rng.u8(0..24), self.side(), self.rng.usize(0..LIST_NAMES));
         }
-        let (name, (choice, side, rank)) = (self.ordered.list_names[key], self.ordered.list_choice);
-        let command = match choice {
-            0..9 if name < LIST_NAMES => OrderedCommand::Push(side, name),
-            9..14 if name < LIST_NAMES => OrderedCommand::Insert { rank: rank % 2, side, name },
-            14..19 => OrderedCommand::Pop(side),
-            19 => OrderedCommand::Trim(self.ranks()),
-            20 => OrderedCommand::Range(self.ranks()),
+        let (choice, side, rank) = self.ordered.list_choice;
+        let name = if choice < 14 { self.new_list_name(key) } else { None };
+        let command = match (choice, name) {
+            (0..9, Some(name)) => OrderedCommand::Push(side, name),
+            (9..14, Some(name)) => OrderedCommand::Insert { rank: rank % 2, side, name },
+            (14..19, _) => OrderedCommand::Pop(side),
+            (19, _) => OrderedCommand::Trim(self.ranks()),
+            (20, _) => OrderedCommand::Range(self.ranks()),
             _ => OrderedCommand::Replace(rank, self.value(0)),
         };
-        let is_new = matches!(command, OrderedCommand::Push(..) | OrderedCommand::Insert { .. });
-        self.ordered.list_names[key] += usize::from(is_new);
         RedisCommand::Ordered(ValueKind::List, command)
+    }
+
+    /// Returns an unused name, if one is left. Copies keep their names, so their keys share one supply.
+    pub(super) fn new_list_name(&mut self, key: usize) -> Option<usize> {
+        let used = &mut self.ordered.list_names[if self.types == Types::Copied { 0 } else { key }];
+        let name = *used;
+        *used += 1;
+        (name < LIST_NAMES).then_some(name)
     }
 
     fn score_amount(&mut self) -> i64 {
@@ -86,7 +93,7 @@ impl ScenarioGenerator {
         pick(&mut self.rng, &[1, 1, -1]) << (self.ordered.increments - 1)
     }
 
-    fn side(&mut self) -> Side {
+    pub(super) fn side(&mut self) -> Side {
         *pick(&mut self.rng, &[Side::First, Side::Last])
     }
 

@@ -1,0 +1,63 @@
+//! The requests that scenarios have for many elements or several keys at once.
+
+use causeway_checker::data_types::{LIST_NAMES, NAMES, OrderedCommand, RankRange, RedisCommand, Scalar, ValueKind};
+
+use super::{KeyCall, KeyCommand, KeyUsage, ScenarioGenerator, Types};
+use crate::schedule::pick;
+
+impl ScenarioGenerator {
+    pub(super) fn bulk_call(&mut self, key: usize) -> KeyCall {
+        match self.rng.u8(0..16) {
+            0 | 1 if self.has_http => KeyCall::Delete { key, has_context: true },
+            2 if self.has_http => KeyCall::Put { key, value: self.value(4), ttl: self.ttl(), has_context: true },
+            3 => {
+                let harvest = |key| [(key, RedisCommand::Read.into()), (key, RedisCommand::Del.into())];
+                KeyCall::Commands((0..self.layout.keys).flat_map(harvest).collect())
+            }
+            4..9 => KeyCall::Commands((0..NAMES).map(|name| (key, self.fill(key, name).into())).collect()),
+            _ => {
+                let count = *pick(&mut self.rng, &[1, 1, 2, 3, 4, 6]);
+                KeyCall::Commands((0..count).map(|_| self.bulk_command(key)).collect())
+            }
+        }
+    }
+
+    /// Returns a command that most likely adds an element.
+    fn fill(&mut self, key: usize, name: usize) -> RedisCommand {
+        match self.usage(key) {
+            KeyUsage::Set => RedisCommand::Put(ValueKind::Set, name, Scalar::Member),
+            KeyUsage::HashOfCounters if self.rng.bool() => RedisCommand::Raise(ValueKind::Hash, name, self.amount()),
+            KeyUsage::Hash | KeyUsage::HashOfCounters => RedisCommand::Put(ValueKind::Hash, name, self.value(7)),
+            KeyUsage::SortedSet => self.on_sorted_set(name),
+            KeyUsage::List => match self.new_list_name(key) {
+                Some(name) => RedisCommand::Ordered(ValueKind::List, OrderedCommand::Push(self.side(), name)),
+                None => self.on_list(key),
+            },
+            _ => self.command(key, true),
+        }
+    }
+
+    fn bulk_command(&mut self, usual_key: usize) -> (usize, KeyCommand) {
+        let keys = self.layout.keys;
+        let key = if self.rng.u8(0..4) == 0 { self.rng.usize(0..keys) } else { usual_key };
+        let to = self.rng.usize(0..keys);
+        let may_copy = self.types == Types::Copied && to != key;
+        let command = match (self.usage(key), self.rng.u8(0..12)) {
+            (_, 0..3) if may_copy => KeyCommand::Copy { to },
+            (_, 3..5) if may_copy => KeyCommand::Rename { to },
+            (KeyUsage::List, 5..9) => self.trim().into(),
+            (KeyUsage::List, 9 | 10) => match self.new_list_name(to) {
+                Some(name) => KeyCommand::MoveElement { to, sides: [self.side(), self.side()], name },
+                None => self.on_list(key).into(),
+            },
+            _ => self.command(key, true).into(),
+        };
+        (key, command)
+    }
+
+    fn trim(&mut self) -> RedisCommand {
+        let first = if self.rng.bool() { self.rng.usize(0..2) } else { self.rng.usize(0..LIST_NAMES) };
+        let count = *pick(&mut self.rng, &[0, 1, 2, 2, 3, 4, 6, LIST_NAMES]);
+        RedisCommand::Ordered(ValueKind::List, OrderedCommand::Keep(RankRange { first, count }))
+    }
+}
