@@ -1,4 +1,4 @@
-//! Scenarios in which a removal by time loses or repeats writes, although all nodes and clocks are healthy.
+//! Scenarios in which release 0.3.0 loses or repeats writes, although all nodes and clocks are healthy.
 
 use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Ordered, Put, Raise, Read, Remove};
 use causeway_checker::data_types::ValueKind::{Hash, List, Set};
@@ -6,7 +6,7 @@ use causeway_checker::data_types::{OrderedCommand, Release, Scalar, Side};
 
 use super::play;
 use super::scenario::Move::DeliverEverywhere;
-use super::scenario::{Forms, KeyCall, Layout, Move, TypesScenario};
+use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -29,14 +29,16 @@ fn add_member(name: usize) -> RedisCommand {
     Put(Set, name, Scalar::Member)
 }
 
+fn broken_property(forms: Forms, moves: &[Move]) -> Option<&'static str> {
+    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms };
+    let moves = moves.iter().map(|next| (PAUSE_MS, next.clone())).collect();
+    let (_, report) = play(&TypesScenario { seed: 0, layout, moves }, false);
+    report.violations.first().map(|violation| violation.property)
+}
+
 /// Asserts that the forms of 0.3.0 break a property, that the oracle excuses them if it knows, and that new forms pass.
 fn assert_only_clearings_break(property: &str, moves: &[Move]) {
-    let broken = |forms| {
-        let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms };
-        let moves = moves.iter().map(|next| (PAUSE_MS, next.clone())).collect();
-        let (_, report) = play(&TypesScenario { seed: 0, layout, moves }, false);
-        report.violations.first().map(|violation| violation.property)
-    };
+    let broken = |forms| broken_property(forms, moves);
     assert_eq!(broken(Forms::OldInSecret(Release::V0_3)), Some(property), "old forms, judged as new ones");
     assert_eq!(broken(Forms::OldAtFirst(Release::V0_3)), None, "old forms");
     assert_eq!(broken(Forms::New), None, "new forms");
@@ -88,4 +90,16 @@ fn last_pop_after_a_large_delete_keeps_a_concurrent_push() {
         on_one_key(A, &[Ordered(List, OrderedCommand::Pop(Side::First))]),
     ];
     assert_only_clearings_break("nothing-lost", &moves);
+}
+
+/// A copy keeps its positions, so those of one op must differ even between lists.
+#[test]
+fn copied_element_does_not_hide_another_of_the_same_op() {
+    let moves = [
+        transaction(A, &[(0, push(0)), (1, push(1))]),
+        DeliverEverywhere,
+        transaction(B, &[(1, Ordered(List, OrderedCommand::Replace(0, Scalar::Text(1))))]),
+        Move::Request { node: A, call: KeyCall::Commands(vec![(0, KeyCommand::Copy { to: 1 })]), commits: true },
+    ];
+    assert_eq!(broken_property(Forms::New, &moves), None);
 }
