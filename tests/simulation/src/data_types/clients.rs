@@ -2,7 +2,8 @@
 
 use causeway_checker::Violation;
 use causeway_checker::data_types::{
-    Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, ValueKind, ValueReading,
+    ClockBounds, Datum, Execution, KeyRequest, OpIdentity, OpMask, PortReadings, RedisCommand, Release, ValueKind,
+    ValueReading,
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
@@ -10,7 +11,8 @@ use causeway_protocol::types::{Add, Change, ExpiryChange, Key, Value};
 
 use super::member::SimulatedMember;
 use super::ports;
-use super::scenario::{Forms, KeyCall};
+use super::scenario::{KeyCall, KeyCommand};
+use super::transaction::RecordedTransaction;
 use super::{Judgement, SmallCluster, located, rare_paths, score_order};
 use crate::session::dot;
 
@@ -20,6 +22,18 @@ pub(super) struct Submission {
     pub(super) replaces: Replaces,
     /// For each key, by its number. The answers to adds and touches are not filled in yet.
     pub(super) requests: Vec<(usize, KeyRequest)>,
+}
+
+/// Whether clients send a command while a peer runs 0.2.0. The Redis port then writes no collections but hashes.
+fn has_old_form(command: &KeyCommand) -> bool {
+    let KeyCommand::Single(command) = command else { return false };
+    match *command {
+        RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
+            kind == ValueKind::Hash
+        }
+        RedisCommand::Ordered(..) => false,
+        _ => true,
+    }
 }
 
 impl SmallCluster {
@@ -36,7 +50,8 @@ impl SmallCluster {
                     return Ok(());
                 }
                 self.record.coverage.count("string written again");
-                self.transact(node, &[(key, RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false })])?
+                let command = RedisCommand::Set { value, ttl: Some(ttl), only_if_absent: false };
+                self.transact(node, &[(key, command.into())])?
             }
             KeyCall::Put { key, value, ttl, has_context } => {
                 let change = Change::Set(Value::from_bytes(&ports::bytes(value)), ExpiryChange::Set(ports::ttl(ttl)));
@@ -61,29 +76,20 @@ impl SmallCluster {
         self.nodes[node].with_staged(self.time, |records, now| ports::read(records, &self.keys[key], now.0))
     }
 
-    fn transact(&mut self, node: usize, commands: &[(usize, RedisCommand)]) -> Result<Submission, Violation> {
-        // While a peer is older, the Redis port writes no collections but hashes.
-        let is_old = self.nodes[node].is_old;
-        let is_refused = |command: &RedisCommand| match *command {
-            RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
-                is_old && kind != ValueKind::Hash
-            }
-            RedisCommand::Ordered(..) => is_old,
-            _ => false,
-        };
-        let mut replies = vec![Vec::new(); self.keys.len()];
-        let entries = self.nodes[node].transact(self.time, |mut keys| {
-            for (key, command) in commands.iter().filter(|(_, command)| !is_refused(command)) {
+    fn transact(&mut self, node: usize, commands: &[(usize, KeyCommand)]) -> Result<Submission, Violation> {
+        let is_old = self.nodes[node].release == Release::V0_2;
+        let submission = self.nodes[node].transact(self.time, |keyspace| {
+            let mut transaction = RecordedTransaction::new(keyspace, &self.keys);
+            for (key, command) in commands.iter().filter(|(_, command)| !is_old || has_old_form(command)) {
+                transaction.execute(*key, *command, &mut self.record.coverage);
                 let name = &self.keys[*key];
-                replies[*key].push((*command, ports::execute(&mut keys, name, *command)));
-                score_order::check_spans(&keys, name).map_err(|violation| located(violation, node, name))?;
+                score_order::check_spans(&transaction.keyspace, name)
+                    .map_err(|violation| located(violation, node, name))?;
             }
-            Ok(keys.into_changes().expect("the commands are valid and small"))
+            Ok(transaction.finish())
         })?;
-        self.record.coverage.count_if(entries.len() > 1, "transaction of several keys");
-        let replies = replies.into_iter().enumerate().filter(|(_, replies)| !replies.is_empty());
-        let requests = replies.map(|(key, replies)| (key, KeyRequest::Commands(replies))).collect();
-        Ok(Submission { entries, replaces: Replaces::Held, requests })
+        self.record.coverage.count_if(submission.entries.len() > 1, "transaction of several keys");
+        Ok(submission)
     }
 
     /// A client whose context the node does not include writes without one.
@@ -104,13 +110,10 @@ impl SmallCluster {
 
     pub(super) fn submit(&mut self, node: usize, Submission { entries, replaces, requests }: Submission) -> Judgement {
         let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
-        let (now, records) = self.nodes[node].with_staged(self.time, |records, now| {
-            let count = |key: &Key| records.siblings(key).map_or(0, |siblings| siblings.tally.records());
-            (now.0, self.keys.iter().map(count).sum::<u64>())
-        });
-        let SimulatedMember { held: past, is_old, .. } = self.nodes[node];
-        let is_old = is_old && self.layout.forms != Forms::OldInSecret;
-        let is_large = records > self.layout.max_removed_elements as u64;
+        let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
+        let SimulatedMember { held: past, release, .. } = self.nodes[node];
+        let release = if self.layout.forms.is_secret() { Release::Current } else { release };
+        let clocks = ClockBounds::of(&self.oracles, past);
         let append = self.write(node, entries, replaces);
         // A client of HTTP gets its results with the commit.
         let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
@@ -122,7 +125,9 @@ impl SmallCluster {
         let results = results.flatten().unwrap_or_default();
         for ((key, mut request), before) in requests.into_iter().zip(before) {
             let has_entry = |append: &&Append| append.op.entries.iter().any(|entry| entry.key == self.keys[key]);
-            let written = append.as_ref().filter(has_entry).map(|append| &append.op);
+            // An overwrite counts even if the node found nothing to remove.
+            let overwrites = matches!(request, KeyRequest::Put { .. } | KeyRequest::Delete { .. });
+            let written = append.as_ref().filter(|append| overwrites || has_entry(append)).map(|append| &append.op);
             match &mut request {
                 KeyRequest::Removal if written.is_none() => continue,
                 KeyRequest::Touch { is_missing, .. } => *is_missing = !results.missing.is_empty(),
@@ -132,7 +137,7 @@ impl SmallCluster {
                 _ => {}
             }
             let op = written.map(|op| OpIdentity { number: self.ops.len() - 1, dot: dot(op.dot), hlc: op.hlc.0 });
-            let execution = Execution { request, op, past, now, is_old, is_large };
+            let execution = Execution { request, op, past, now, release, clocks };
             self.say(|| format!("node{node}, k{key}: {execution:?}"));
             let (name, oracle) = (&self.keys[key], &mut self.oracles[key]);
             let outcome = self.nodes[node].with_staged(self.time, |records, _| {
@@ -151,6 +156,7 @@ impl SmallCluster {
             return None;
         }
         let (member, write) = (&mut self.nodes[node], Write { replaces, ..Write::new(entries) });
+        let staged = member.staged.len();
         match member.feed(Input::Write { request: RequestId(0), write }, self.time).pop() {
             Some(Effect::Written {
                 outcome: Err(WriteError::NotACounter { .. } | WriteError::NothingExpired), ..
@@ -160,7 +166,7 @@ impl SmallCluster {
             Some(refusal) => panic!("the write is valid, but {refusal:?}"),
             None => {}
         }
-        let append = member.staged.last().expect("an accepted write is staged").clone();
+        let append = member.staged.get(staged).expect("an accepted write is staged").clone();
         let op = format::op::decode(&format::op::encode(&append.op)).expect("as it was encoded");
         self.ops.push((op.into(), member.held));
         member.held |= 1 << (self.ops.len() - 1);

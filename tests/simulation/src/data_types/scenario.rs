@@ -1,9 +1,12 @@
 //! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
 
+mod bulk;
+mod moves;
 mod ordered;
 
-use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Scalar, ValueKind};
+use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
 use fastrand::Rng;
+pub use moves::{KeyCall, KeyCommand, Move};
 use ordered::OrderedClients;
 
 use crate::schedule::pick;
@@ -17,6 +20,9 @@ const BASE_BIT: u32 = 48;
 /// Errors of wall clocks: within the minute in which clocks agree, just beyond it, and far beyond it.
 const SKEWS_MS: [i64; 6] = [0, 700, 9_000, 45_000, 90_000, 86_400_000];
 
+/// Most are so small that ordinary requests exceed them.
+const SIZE_LIMITS: [usize; 6] = [1, 2, 1, 2, 3, 10_000];
+
 #[derive(Clone, Debug)]
 pub struct TypesScenario {
     pub seed: u64,
@@ -29,7 +35,8 @@ pub struct TypesScenario {
 pub struct Layout {
     pub nodes: usize,
     pub keys: usize,
-    pub max_removed_elements: usize,
+    /// The value of every limit that counts elements. The oracle does not know it.
+    pub size_limit: usize,
     pub forms: Forms,
 }
 
@@ -37,15 +44,30 @@ pub struct Layout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forms {
     New,
-    /// Those of release 0.2.0, until each node is upgraded.
-    OldAtFirst,
-    /// Those of release 0.2.0, and the oracle does not know. It must find their faults.
-    OldInSecret,
+    /// Those of an earlier release, until each node is upgraded.
+    OldAtFirst(Release),
+    /// Those of an earlier release, and the oracle does not know. It must find their faults.
+    OldInSecret(Release),
 }
 
 impl Forms {
     pub fn of(seed: u64) -> Self {
-        if seed % 8 == 7 { Self::OldAtFirst } else { Self::New }
+        match seed % 8 {
+            6 => Self::OldAtFirst(Release::V0_3),
+            7 => Self::OldAtFirst(Release::V0_2),
+            _ => Self::New,
+        }
+    }
+
+    pub(super) fn first_release(self) -> Release {
+        match self {
+            Self::New => Release::Current,
+            Self::OldAtFirst(release) | Self::OldInSecret(release) => release,
+        }
+    }
+
+    pub(super) fn is_secret(self) -> bool {
+        matches!(self, Self::OldInSecret(_))
     }
 }
 
@@ -56,66 +78,10 @@ pub enum Types {
     Unordered,
     /// Sorted sets and lists, and on some keys all types.
     Ordered,
-}
-
-/// Numbers are nodes, unless they have a name.
-#[derive(Clone, Debug)]
-pub enum Move {
-    /// Unless the node `commits`, the op stays staged until its next commit.
-    Request {
-        node: usize,
-        call: KeyCall,
-        commits: bool,
-    },
-    /// The node finishes the commit that it has begun, and begins one with the ops that it has staged since.
-    NextCommit(usize),
-    /// The client of HTTP reads at a node, and keeps the context.
-    ReadContext(usize),
-    /// `choice` selects one of the ops that the receiver lacks. It gets that op and those that it depends on.
-    Deliver {
-        from: usize,
-        to: usize,
-        choice: Option<usize>,
-    },
-    DeliverEverywhere,
-    /// The node asks its peers, but for the one that is `away`, for their clocks and ops. Then it removes what is due.
-    Remove {
-        node: usize,
-        away: Option<usize>,
-        gets_ops: bool,
-    },
-    BeginTransfer {
-        from: usize,
-        to: usize,
-    },
-    Install(usize),
-    Restart(usize),
-    Copy(usize),
-    /// Starts the node on its copy, or on an empty volume if it has none.
-    Restore(usize),
-    Clock(usize, i64),
-    Upgrade(usize),
-}
-
-/// A client's request. Numbers are keys.
-#[derive(Clone, Debug)]
-pub enum KeyCall {
-    /// A pipeline or a `MULTI`.
-    Commands(Vec<(usize, RedisCommand)>),
-    /// `SET … EX` of the bytes that the key holds, if it holds only a string.
-    SetAgain(usize, Millis),
-    Put {
-        key: usize,
-        value: Scalar,
-        ttl: Millis,
-        has_context: bool,
-    },
-    Delete {
-        key: usize,
-        has_context: bool,
-    },
-    Touch(usize, Millis),
-    Add(usize, i64, Option<Millis>),
+    /// Collections that clients fill, trim and remove as a whole, also several in one op.
+    Bulk,
+    /// Like `Bulk`, but with all types, which clients also copy and rename.
+    Copied,
 }
 
 /// What clients mostly do with a key.
@@ -136,12 +102,15 @@ enum KeyUsage {
 struct ScenarioGenerator {
     rng: Rng,
     layout: Layout,
+    types: Types,
     usages: Vec<KeyUsage>,
     names: usize,
     /// All durations are multiples of this. If it is large, ends and writes often have the same time.
     unit: Millis,
     has_ends: bool,
     has_http: bool,
+    /// Whether increments may be zero. Each size limit occurs with them.
+    has_zeros: bool,
     has_wrong_clocks: bool,
     has_restores: bool,
     has_transfers: bool,
@@ -156,7 +125,8 @@ struct ScenarioGenerator {
 }
 
 pub fn generate(seed: u64) -> TypesScenario {
-    let types = if seed / 8 % 2 == 1 { Types::Ordered } else { Types::Unordered };
+    let all = [Types::Unordered, Types::Ordered, Types::Unordered, Types::Ordered, Types::Bulk, Types::Copied];
+    let types = all[(seed / 8) as usize % all.len()];
     generate_with(seed, Forms::of(seed), types)
 }
 
@@ -164,13 +134,19 @@ pub fn generate_with(seed: u64, forms: Forms, types: Types) -> TypesScenario {
     let mut generator = ScenarioGenerator::new(seed, forms, types);
     let count = generator.rng.usize(16..40);
     let mut moves = Vec::with_capacity(2 * count);
-    if forms == Forms::OldAtFirst {
+    if forms == Forms::OldAtFirst(Release::V0_2) {
         generator.old_phase(&mut moves);
     }
     for _ in 0..count {
         moves.push((generator.pause(), generator.any_move()));
         if let Some((_, Move::Request { node, .. })) = moves.last().filter(|_| generator.has_slow_disks) {
             moves.extend(generator.rng.bool().then_some((0, Move::NextCommit(*node))));
+        }
+    }
+    if forms == Forms::OldAtFirst(Release::V0_3) {
+        for node in 0..generator.layout.nodes {
+            let place = generator.rng.usize(moves.len() / 4..moves.len());
+            moves.insert(place, (0, Move::Upgrade(node)));
         }
     }
     TypesScenario { seed, layout: generator.layout, moves }
@@ -191,24 +167,33 @@ impl ScenarioGenerator {
     fn new(seed: u64, forms: Forms, types: Types) -> Self {
         use KeyUsage::{All, Counter, Hash, HashOfCounters, List, Mixed, Set, SortedSet, String};
         let mut rng = Rng::with_seed(seed ^ 0x7479_7065_7300_0000);
-        let layout = Layout {
-            nodes: *pick(&mut rng, &[2, 3, 3, 3, 3, 4]),
-            keys: *pick(&mut rng, &[1, 1, 1, 2]),
-            max_removed_elements: *pick(&mut rng, &[1, 2, 10_000, 10_000, 10_000, 10_000]),
-            forms,
-        };
+        let nodes = *pick(&mut rng, &[2, 3, 3, 3, 3, 4]);
+        let keys = *pick(
+            &mut rng,
+            match types {
+                Types::Unordered | Types::Ordered => &[1, 1, 1, 2],
+                Types::Bulk => &[1, 1, 2, 3],
+                Types::Copied => &[2, 2, 2, 3],
+            },
+        );
+        let limit_choice = rng.usize(0..SIZE_LIMITS.len());
+        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms };
         let usages: &[_] = match types {
             Types::Unordered => {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]
             }
             Types::Ordered => &[SortedSet, SortedSet, List, List, All],
+            Types::Bulk => &[HashOfCounters, HashOfCounters, Set, SortedSet, List, List, List, List, All],
+            // All keys have one usage, so that commands fit the copies.
+            Types::Copied => &[*pick(&mut rng, &[Counter, HashOfCounters, Set, SortedSet, List, List, All])],
         };
         Self {
             usages: (0..layout.keys).map(|_| *pick(&mut rng, usages)).collect(),
             names: rng.usize(2..=NAMES),
             unit: *pick(&mut rng, &[1, 1, 1_000]),
             has_ends: rng.u8(0..4) > 0,
-            has_http: rng.u8(0..3) == 0,
+            has_http: rng.u8(0..3) < if types == Types::Bulk { 2 } else { 1 },
+            has_zeros: limit_choice >= 2,
             has_wrong_clocks: rng.u8(0..4) == 0,
             has_restores: rng.u8(0..3) == 0,
             has_transfers: rng.bool(),
@@ -216,14 +201,15 @@ impl ScenarioGenerator {
             requests: rng.u8(40..70),
             increments: 0,
             values: 0,
-            has_slow_disks: types == Types::Ordered && rng.u8(0..3) == 0,
+            has_slow_disks: types != Types::Unordered && rng.u8(0..3) == 0,
             ordered: OrderedClients::new(layout.keys),
+            types,
             layout,
             rng,
         }
     }
 
-    /// Mostly, the old release stored its data without conflicts, so that the five rules hold on top of it.
+    /// Mostly, release 0.2.0 stored its data without conflicts, so that the five rules hold on top of it.
     fn old_phase(&mut self, moves: &mut Vec<(Millis, Move)>) {
         let is_orderly = self.rng.u8(0..4) > 0;
         for _ in 0..self.rng.usize(2..8) {
@@ -266,6 +252,7 @@ impl ScenarioGenerator {
                 Move::Clock(node, pick(&mut self.rng, &SKEWS_MS) * pick(&mut self.rng, &[-1, 1]))
             }
             20..23 if self.has_http => Move::ReadContext(node),
+            23..25 if self.has_http && self.types == Types::Bulk => Move::ReadContext(node),
             _ => Move::Deliver { from: other, to: node, choice: self.rng.bool().then(|| self.rng.usize(0..64)) },
         }
     }
@@ -282,8 +269,8 @@ impl ScenarioGenerator {
 
     /// The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
     fn adds_zero(&mut self) -> bool {
-        let is_certain = !self.has_ends && !self.has_http && self.layout.max_removed_elements >= NAMES;
-        is_certain && self.rng.u8(0..8) == 0
+        let is_certain = !self.has_ends && !self.has_http && self.layout.forms.first_release() != Release::V0_3;
+        self.has_zeros && is_certain && self.rng.u8(0..8) == 0
     }
 
     fn amount(&mut self) -> i64 {
@@ -320,6 +307,9 @@ impl ScenarioGenerator {
 
     fn call(&mut self) -> KeyCall {
         let key = self.rng.usize(0..self.layout.keys);
+        if matches!(self.types, Types::Bulk | Types::Copied) && self.rng.u8(0..3) > 0 {
+            return self.bulk_call(key);
+        }
         if self.has_http && self.rng.bool() {
             let (ttl, has_context) = (self.ttl(), self.rng.bool());
             match (self.usage(key), self.rng.u8(0..8)) {
@@ -336,7 +326,7 @@ impl ScenarioGenerator {
         let count = *pick(&mut self.rng, &[1, 1, 1, 1, 2, 2, 3, 5]);
         let command = |_| {
             let key = if self.rng.u8(0..4) == 0 { self.rng.usize(0..self.layout.keys) } else { key };
-            (key, self.command(key, count > 1))
+            (key, self.command(key, count > 1).into())
         };
         KeyCall::Commands((0..count).map(command).collect())
     }
