@@ -116,8 +116,12 @@ impl Owner {
             {
                 self.waiting.held_back.push_back(command);
             }
-            Command::Write(write, waiting) => self.write(self.now(), write, waiting),
+            Command::Write(write, waiting) => {
+                self.update_writable();
+                self.write(self.now(), write, waiting);
+            }
             Command::Transaction(decide, mut waiting) => {
+                self.update_writable();
                 let now = self.now();
                 if let Some(write) = decide(self.replica.staged_state(now), &mut waiting.permit) {
                     self.write(now, write, waiting);
@@ -147,8 +151,12 @@ impl Owner {
         }
     }
 
-    fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
+    /// Tells the replica which forms the peers can read. A transaction and its write must get the same answer.
+    fn update_writable(&mut self) {
         self.replica.set_writable(self.peer_versions.writable(|| self.storage.versions().held));
+    }
+
+    fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
         let request = self.name_request();
         self.waiting.writes.insert(request, waiting);
         self.feed_at(now, Input::Write { request, write });

@@ -12,7 +12,7 @@ use super::handle::{NodeHandle, SubmitError};
 use crate::causality::{Dot, WallMs};
 use crate::replica::{StagedState, TraceContext, Write, WriteError};
 use crate::storage::{CountedKeys, Snapshot, StorageError};
-use crate::types::{Key, KeyStates};
+use crate::types::{Key, KeyStates, OpSettings};
 
 /// Runs on a writer thread, and returns the write to stage, if any.
 pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
@@ -37,9 +37,9 @@ impl KeyReader<'_> {
         }
     }
 
-    /// Returns the [id](StagedState::op_id) of a transaction's op. Other readers make no op.
-    pub fn op_id(&self) -> Option<u64> {
-        self.staged.map(StagedState::op_id)
+    /// Returns the settings of a transaction's op. Other readers make no op.
+    pub fn op(&self) -> Option<OpSettings> {
+        self.staged.map(StagedState::op)
     }
 
     /// Iterates over the keys that may differ from the snapshot.

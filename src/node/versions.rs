@@ -116,11 +116,15 @@ impl PeerVersions {
         Self { addresses, is_stored: is_stored || known.is_empty(), known, logged: BTreeSet::new() }
     }
 
-    /// Returns the protocol in whose forms counters and hashes are written, by the same rule as
+    /// Returns the newest protocol whose forms this node may write, by the same rule as
     /// [`check_peers_can_read`](NodeHandle::check_peers_can_read). `held` is that of [`StoredVersions`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> MinProtocol {
-        let is_older = |address| self.known.get(address).is_some_and(|newest| *newest < MinProtocol::V4 as u32);
-        if self.addresses.iter().any(is_older) { held().max(MinProtocol::V3) } else { MinProtocol::V4 }
+        let oldest_peer = self.addresses.iter().filter_map(|address| self.known.get(address)).min();
+        match oldest_peer {
+            None | Some(5..) => MinProtocol::V5,
+            Some(4) => held().max(MinProtocol::V4),
+            Some(..4) => held().max(MinProtocol::V3),
+        }
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {
@@ -166,6 +170,20 @@ mod tests {
         assert_eq!(older(false, &[("a", 2), ("b", 3)], [Some(3), None]), None);
         assert_eq!(older(false, &[("a", 3), ("b", 3)], [None, Some(2)]).as_deref(), Some("b"));
         assert_eq!(older(true, &[("b", 2)], [Some(3), None]).as_deref(), Some("b"));
+    }
+
+    #[test]
+    fn writable_protocol_is_that_of_the_oldest_known_peer() {
+        let writable = |known: &[(&str, u32)], held| {
+            let peers = known.iter().map(|(address, version)| (address.to_string(), *version)).collect();
+            let stored = StoredVersions { held, began_empty: true, peers };
+            PeerVersions::new(["a".into(), "b".into()].into(), stored).writable(|| held)
+        };
+        assert_eq!(writable(&[], MinProtocol::V1), MinProtocol::V5);
+        assert_eq!(writable(&[("a", 6), ("removed", 3)], MinProtocol::V1), MinProtocol::V5);
+        assert_eq!(writable(&[("a", 5), ("b", 4)], MinProtocol::V1), MinProtocol::V4);
+        assert_eq!(writable(&[("a", 2), ("b", 4)], MinProtocol::V1), MinProtocol::V3);
+        assert_eq!(writable(&[("a", 4)], MinProtocol::V5), MinProtocol::V5, "the peer can't read the log anyway");
     }
 
     #[test]

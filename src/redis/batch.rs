@@ -133,10 +133,10 @@ impl CommandBatch {
         turn: &ScriptTurn,
     ) -> Result<(BatchOutcome, Write)> {
         let Self { server, steps, range, session, reply_memory: memory, is_long } = self;
-        let is_shared_thread = !is_long && reader.op_id().is_none() && !has_scripts(&steps[range.clone()]);
+        let is_shared_thread = !is_long && reader.op().is_none() && !has_scripts(&steps[range.clone()]);
         let RedisLimits { key_bytes, value_bytes, entries, request_bytes, answer_bytes, .. } = server.options.limits;
         let limits = KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: request_bytes };
-        let keys = Keyspace::new(records, limits, reader.now).for_op(reader.op_id().unwrap_or(0));
+        let keys = Keyspace::new(records, limits, reader.now).for_op(reader.op().unwrap_or_default());
         let keys = if is_shared_thread { keys.with_steps(SHARED_THREAD_STEPS) } else { keys };
         let replies = ReplyBuffer::new(answer_bytes);
         let stats = BatchStats::new(&server.stats);

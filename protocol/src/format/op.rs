@@ -19,6 +19,7 @@ const VERSION: u8 = 1;
 /// Only ops that [need](Op::min_protocol) protocol 3 have this version, so that older nodes can read all others.
 const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
+const VERSION_OF_PROTOCOL_5: u8 = 4;
 
 /// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
 /// text below 24 bytes is added to that byte, a greater length follows it.
@@ -231,12 +232,13 @@ fn version_of(op: &Op) -> u8 {
         MinProtocol::V1 => VERSION,
         MinProtocol::V3 => VERSION_OF_PROTOCOL_3,
         MinProtocol::V4 => VERSION_OF_PROTOCOL_4,
+        MinProtocol::V5 => VERSION_OF_PROTOCOL_5,
     }
 }
 
 /// Decodes an op and checks all rules for ops, so that no later step can fail because of its content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_4, bytes)?;
+    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
     // Refuse other encodings: this node would store and forward such an op with other bytes, and lose a part of it.
     let is_exact = dto::is_written_as(&dto, payload);
@@ -261,7 +263,7 @@ pub fn dot(bytes: &[u8]) -> Result<Dot, FormatError> {
 }
 
 /// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]: always true if it has one, and
-/// rarely if not, unless it needs protocol 3 or 4. Reads only the end of the bytes that [`encode()`] returned, where the key is.
+/// rarely if not, unless it needs protocol 3 or later. Reads only the end of the bytes that [`encode()`] returned, where the key is.
 pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
     if bytes.first() > Some(&VERSION) {
         return true;
@@ -280,7 +282,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 /// Decodes an op in any encoding, and without checks of its content.
 #[cfg(test)]
 pub(super) fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_4, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }
 

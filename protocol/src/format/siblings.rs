@@ -1,8 +1,8 @@
 //! Key records: the siblings of one key, as the store keeps them.
 //!
 //! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
-//! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3, and
-//! versions 5 and 6 for protocol 4. The records of elements have the same format.
+//! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3,
+//! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. The records of elements have the same format.
 
 use std::borrow::Cow;
 
@@ -17,7 +17,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{Expiry, Meta, MinProtocol, RecordClass, RecordGroup, Sibling, Siblings, StringDigest, Value};
 
 const WHAT: &str = "key record";
-const NEWEST_VERSION: u8 = 6;
+const NEWEST_VERSION: u8 = 8;
 
 /// A key as the store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -191,6 +191,7 @@ fn version_of(siblings: &Siblings) -> u8 {
         MinProtocol::V1 => 1,
         MinProtocol::V3 => 3,
         MinProtocol::V4 => 5,
+        MinProtocol::V5 => 7,
     };
     whole + u8::from(!siblings.is_loaded())
 }

@@ -159,10 +159,8 @@ impl Write {
 
     /// Returns the oldest version of the protocol in which the write can be made.
     pub fn min_protocol(&self) -> MinProtocol {
-        if !self.messages.is_empty() {
-            return MinProtocol::V4;
-        }
-        self.entries.iter().map(|(_, change)| change.min_protocol()).max().unwrap_or_default()
+        let of_messages = if self.messages.is_empty() { MinProtocol::V1 } else { MinProtocol::V4 };
+        self.entries.iter().map(|(_, change)| change.min_protocol()).fold(of_messages, MinProtocol::max)
     }
 
     pub fn only_removes(&self) -> bool {

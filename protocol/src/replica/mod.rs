@@ -292,7 +292,7 @@ impl Replica {
             unknown: BTreeMap::new(),
             idempotency: IdempotencyCache::new(keyed),
             duplicate_ids: DuplicateIds::default(),
-            writable: MinProtocol::V4,
+            writable: MinProtocol::V5,
             read_only: false,
             wants_state: false,
             disk_shortage: DiskShortage::Nothing,
@@ -344,7 +344,7 @@ impl Replica {
         self.cluster_clock.read_own(now);
     }
 
-    /// Sets the newest protocol that all peers speak. Below version 4, counters and hashes are written in their old forms.
+    /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) keep to its forms.
     pub fn set_writable(&mut self, protocol: MinProtocol) {
         self.writable = protocol;
     }

@@ -66,10 +66,8 @@ impl Op {
 
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
-        if self.publication.is_some() {
-            return MinProtocol::V4;
-        }
-        self.entries.iter().map(Entry::min_protocol).max().unwrap_or_default()
+        let of_messages = if self.publication.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
+        self.entries.iter().map(Entry::min_protocol).fold(of_messages, MinProtocol::max)
     }
 
     /// Whether the op only deletes keys or elements. A delete of elements also writes the head of their collection.

@@ -10,7 +10,8 @@ use siphasher::sip::SipHasher13;
 
 use crate::causality::{Dot, WallMs};
 use crate::types::{
-    ElementRecords, Key, KeyStates, Name, NameRange, Sibling, Siblings, StringDigest, Unreadable, join,
+    ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, Sibling, Siblings, StringDigest,
+    Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -120,12 +121,13 @@ pub struct StagedState<'a> {
     /// The log position of the last staged op.
     pub position: u64,
     pub cluster_time: WallMs,
+    pub(super) writable: MinProtocol,
 }
 
 impl<'a> StagedState<'a> {
-    /// Returns a number that only the next op has. Its dot would not do: an op that opens an incarnation has none yet.
-    pub fn op_id(self) -> u64 {
-        self.overlay.0.hasher().hash_one(self.position)
+    /// Returns the settings of the next op.
+    pub fn op(self) -> OpSettings {
+        OpSettings { id: self.overlay.0.hasher().hash_one(self.position), writable: self.writable }
     }
 
     /// Returns all records. `stored` has them as of the last commit.

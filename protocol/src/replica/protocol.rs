@@ -18,7 +18,7 @@ pub struct Protocol {
 
 impl Protocol {
     /// The versions that this program speaks.
-    pub const OWN: Self = Self { oldest: 1, newest: 4 };
+    pub const OWN: Self = Self { oldest: 1, newest: 5 };
 
     /// The versions of a node whose statements name none: a build before release 0.1.0.
     pub const UNVERSIONED: Self = Self { oldest: 1, newest: 1 };

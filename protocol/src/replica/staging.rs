@@ -71,7 +71,12 @@ impl Replica {
     /// Returns the state for a write that depends on present values. It must be the next input, with the same `now`.
     pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
         self.set_time(now);
-        StagedState { overlay: &self.overlay, position: self.position, cluster_time: self.cluster_time() }
+        StagedState {
+            overlay: &self.overlay,
+            position: self.position,
+            cluster_time: self.cluster_time(),
+            writable: self.writable,
+        }
     }
 
     /// Returns the siblings of a key as of the last staged op.

@@ -30,7 +30,9 @@ const PROTOCOL_3_FORMAT: u32 = 6;
 pub(super) const POINTER_FORMAT: u32 = 7;
 /// Adds records of elements, and the other forms of protocol 4.
 const PROTOCOL_4_FORMAT: u32 = 8;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_4_FORMAT;
+/// Adds the forms of protocol 5.
+const PROTOCOL_5_FORMAT: u32 = 9;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_5_FORMAT;
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -122,6 +124,7 @@ impl LockedDirectory {
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         match needed {
             MinProtocol::V1 => Ok(()),
+            MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
             MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
             MinProtocol::V3 => {
                 self.raise_format(PROTOCOL_3_FORMAT)?;
@@ -164,7 +167,8 @@ impl LockedDirectory {
 
 fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
     match identity.format {
-        PROTOCOL_4_FORMAT.. => MinProtocol::V4,
+        PROTOCOL_5_FORMAT.. => MinProtocol::V5,
+        PROTOCOL_4_FORMAT => MinProtocol::V4,
         PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
         _ => MinProtocol::V1,
     }

@@ -156,7 +156,7 @@ fn newer_version_is_not_reported_as_damage() {
         assert!(matches!(decode(&newer), Err(FormatError::Version { found: 9, .. })), "{name}");
     }
     let error = op::decode(&frame::seal(9, |_| {})).unwrap_err();
-    assert_eq!(error.to_string(), "op has version 9, the newest known here is 3");
+    assert_eq!(error.to_string(), "op has version 9, the newest known here is 4");
 }
 
 /// For an older node, a rejection of an unknown kind is one that it can't read, and no more.

@@ -50,4 +50,6 @@ pub enum MinProtocol {
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,
+    /// Parts of float increments, and their resets.
+    V5 = 5,
 }

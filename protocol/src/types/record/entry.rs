@@ -57,6 +57,12 @@ impl ElementEntry {
         size_of_val(self) + self.name.as_bytes().len() + long_name.len() + self.value.as_ref().map_or(0, Value::size)
     }
 
+    fn min_protocol(&self) -> MinProtocol {
+        let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
+        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
+        of_value.max(of_meta).max(MinProtocol::V4)
+    }
+
     pub fn is_pop(&self) -> bool {
         matches!(self.cause, Some(Cause::Pop(_)))
     }
@@ -93,10 +99,10 @@ impl Entry {
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        if self.meta.is_some() || !self.elements.is_empty() {
-            return MinProtocol::V4;
-        }
-        self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol).max(self.expiry.min_protocol())
+        let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
+        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
+        let of_key = of_value.max(of_meta).max(self.expiry.min_protocol());
+        self.elements.iter().map(ElementEntry::min_protocol).fold(of_key, MinProtocol::max)
     }
 
     /// Returns the bytes of the entry's key, names and values, for limits of memory.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::data_type::MinProtocol;
 use super::part::Reset;
 use crate::causality::{Hlc, WallMs};
 
@@ -28,6 +29,10 @@ impl Meta {
     /// Returns the form in which siblings have it: `None` if it says nothing.
     pub(crate) fn shared(self) -> Option<Arc<Self>> {
         (self != NO_META).then(|| self.into())
+    }
+
+    pub(super) fn min_protocol(&self) -> MinProtocol {
+        MinProtocol::V4
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -38,7 +38,7 @@ impl Sibling {
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        let of_meta = if self.meta.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
+        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
         self.value.min_protocol().max(self.expiry.min_protocol()).max(of_meta)
     }
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, Edit, Item, Outline};
-use super::limits::{KeyspaceError, KeyspaceLimits, Limit, Result};
+use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
 use crate::types::record::{Expiry, Key, KeyStates, Message, Siblings, Ttl, Value};
@@ -30,8 +30,7 @@ pub struct Keyspace<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
-    /// Makes the positions of new elements in lists unique.
-    pub(super) op_id: u64,
+    pub(super) op: OpSettings,
     /// How many more elements of lists and sorted sets the commands may walk over.
     pub(super) steps: Cell<u64>,
     drafts: BTreeMap<Key, Draft>,
@@ -50,7 +49,7 @@ impl<'a> Keyspace<'a> {
             records,
             limits,
             now,
-            op_id: 0,
+            op: OpSettings::default(),
             steps: Cell::new(u64::MAX),
             drafts: BTreeMap::new(),
             messages: Vec::new(),
@@ -60,9 +59,9 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Names the [op](crate::replica::StagedState::op_id) that the changes will become. Writes to lists need that.
-    pub fn for_op(self, op_id: u64) -> Self {
-        Self { op_id, ..self }
+    /// Names the [op](crate::replica::StagedState::op) that the changes will become. Only readers may omit it.
+    pub fn for_op(self, op: OpSettings) -> Self {
+        Self { op, ..self }
     }
 
     /// Limits the elements of lists and sorted sets that the commands may walk over, for a thread that others wait for.

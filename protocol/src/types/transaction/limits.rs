@@ -1,6 +1,6 @@
 //! The limits of a transaction, and why its commands fail.
 
-use crate::types::record::Unreadable;
+use crate::types::record::{MinProtocol, Unreadable};
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
@@ -39,4 +39,14 @@ pub struct KeyspaceLimits {
     /// Changed keys and messages together.
     pub op_keys: usize,
     pub op_bytes: usize,
+}
+
+/// What a transaction knows of the op that its changes will become.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OpSettings {
+    /// A number that only this op has. It makes the positions of new elements in lists unique. The op's dot would not do:
+    /// an op that opens an incarnation has none yet.
+    pub id: u64,
+    /// The newest protocol whose forms the op may have.
+    pub writable: MinProtocol,
 }

@@ -90,8 +90,8 @@ impl Keyspace<'_> {
         let neighbour = self.elements(key, List, &outwards)?.next().transpose()?;
         let position = match (neighbour, side) {
             (None, _) => Some(self.step_beyond(PathStep::of(&pivot.name, 0), side).append_to(Vec::new())),
-            (Some(before), End::First) => between(&before.name, &pivot.name, self.op_id),
-            (Some(after), End::Last) => between(&pivot.name, &after.name, self.op_id),
+            (Some(before), End::First) => between(&before.name, &pivot.name, self.op.id),
+            (Some(after), End::Last) => between(&pivot.name, &after.name, self.op.id),
         };
         let position = position.ok_or(KeyspaceError::NoPosition)?;
         self.put_at(key, &position, value, None)
@@ -99,16 +99,16 @@ impl Keyspace<'_> {
 
     fn step_beyond(&self, outermost: Option<PathStep>, end: End) -> PathStep {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
-        let new = |tick| PathStep::new(tick, self.op_id);
+        let new = |tick| PathStep::new(tick, self.op.id);
         let present = if end == End::First { MIDDLE - elapsed } else { MIDDLE + elapsed };
         // A step before the present may be one of this op, too: from an insert, or from a push at the other end.
         let is_reached = |step: &PathStep| if end == End::First { step.tick <= present } else { step.tick >= present };
         match (outermost.filter(is_reached), end) {
             (None, _) => new(present),
-            (Some(own), End::First) if own.op_id == self.op_id => {
+            (Some(own), End::First) if own.op_id == self.op.id => {
                 PathStep { index: own.index.saturating_sub(1), ..own }
             }
-            (Some(own), End::Last) if own.op_id == self.op_id => PathStep { index: own.index.saturating_add(1), ..own },
+            (Some(own), End::Last) if own.op_id == self.op.id => PathStep { index: own.index.saturating_add(1), ..own },
             (Some(other), End::First) => new(other.tick.saturating_sub(1)),
             (Some(other), End::Last) => new(other.tick.saturating_add(1)),
         }

@@ -17,5 +17,5 @@ mod string;
 
 pub use draft::{Item, Outline};
 pub use keyspace::{KeyVersion, Keyspace, Lookups};
-pub use limits::{KeyspaceError, KeyspaceLimits, Limit};
+pub use limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings};
 pub use span::Span;

@@ -51,7 +51,7 @@ impl WritingStore {
     fn stage(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) -> usize {
         let (stored, state) = (CountingStore(&self.store, Cell::new(0)), self.replica.staged_state(NOW));
         let records = state.over(&stored);
-        let mut keys = Keyspace::new(&records, LIMITS, NOW.wall).for_op(state.op_id());
+        let mut keys = Keyspace::new(&records, LIMITS, NOW.wall).for_op(state.op());
         commands(&mut keys);
         let write = Write::new(keys.into_changes().unwrap());
         for effect in self.replica.handle(NOW, Input::Write { request: RequestId(1), write }, &self.store) {

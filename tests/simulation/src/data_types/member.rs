@@ -90,7 +90,7 @@ impl SimulatedMember {
     /// Passes on the keyspace of its next transaction.
     pub(super) fn transact<T>(&mut self, time: Millis, run: impl FnOnce(Keyspace<'_>) -> T) -> T {
         let staged = self.replica.staged_state(self.now(time));
-        run(Keyspace::new(&staged.over(&self.volume), LIMITS, staged.cluster_time).for_op(staged.op_id()))
+        run(Keyspace::new(&staged.over(&self.volume), LIMITS, staged.cluster_time).for_op(staged.op()))
     }
 
     pub(super) fn link_to(&self, peer: usize) -> LinkId {
