@@ -1,7 +1,7 @@
 //! The first hit of a rate limiter.
 //!
 //! Some limiters begin a window with `SET key 1`, and continue it with `INCR key`. Of concurrent values only the newest is
-//! shown, so first hits at several nodes would count once. Therefore, if a script's text increments `KEYS[n]` and that key
+//! shown, so first hits at several nodes would count once. Therefore, if a script's code increments `KEYS[n]` and that key
 //! has no value, the script's `SET` of 1 is stored as an increment. On one node, the replies are the same.
 
 use std::borrow::Cow;
@@ -20,8 +20,7 @@ pub(super) struct IncrementedKeys(u64);
 impl IncrementedKeys {
     /// Finds calls such as `redis.call("INCR", KEYS[1])`, but no key that a variable holds.
     pub(super) fn of(source: &[u8]) -> Self {
-        let letters = source.iter().filter(|byte| byte.is_ascii_graphic() && !b"'\"".contains(byte));
-        let text: String = letters.map(|byte| char::from(byte.to_ascii_lowercase())).collect();
+        let text = bare_code(source);
         let calls = ["(incr,keys[", "(incrby,keys["].into_iter().flat_map(|call| text.split(call).skip(1));
         let bits = calls.filter_map(|rest| {
             let (number, _) = rest.split_once(']').filter(|(_, after)| after.starts_with([',', ')']))?;
@@ -33,6 +32,67 @@ impl IncrementedKeys {
     pub(super) fn among(self, keys: Take<Words<'_>>) -> ScriptCounters<'_> {
         ScriptCounters { keys, incremented: self }
     }
+}
+
+/// Returns a script in lower case, without blanks and comments. A string literal that is one word loses its quotes, and any
+/// other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
+fn bare_code(mut source: &[u8]) -> String {
+    let mut code = Vec::new();
+    while let Some((&byte, after_byte)) = source.split_first() {
+        if let Some(comment) = source.strip_prefix(b"--") {
+            source = skip_comment(comment);
+        } else if let Some((text, rest)) = split_quoted(source).or_else(|| split_long_brackets(source)) {
+            let is_word = text.iter().all(u8::is_ascii_alphabetic);
+            code.extend_from_slice(if is_word { text } else { b"?" });
+            source = rest;
+        } else {
+            code.extend(byte.is_ascii_graphic().then_some(byte));
+            source = after_byte;
+        }
+    }
+    String::from_utf8_lossy(&code).to_ascii_lowercase()
+}
+
+/// Returns the source after a comment. `comment` begins after the `--`.
+fn skip_comment(comment: &[u8]) -> &[u8] {
+    if let Some((_, rest)) = split_long_brackets(comment) {
+        return rest;
+    }
+    let line_end = comment.iter().position(|byte| b"\r\n".contains(byte));
+    &comment[line_end.unwrap_or(comment.len())..]
+}
+
+/// If the source begins with a quote, returns the quoted text and the source after it.
+fn split_quoted(source: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (quote, text) = source.split_first().filter(|(first, _)| b"'\"`".contains(first))?;
+    let mut at = 0;
+    while let Some(byte) = text.get(at) {
+        if byte == quote {
+            return Some((&text[..at], &text[at + 1..]));
+        }
+        at += if *byte == b'\\' { 2 } else { 1 };
+    }
+    Some((text, &[]))
+}
+
+/// If the source begins with `[[`, `[=[` and so on, returns the text in these brackets and the source after them.
+fn split_long_brackets(source: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (level, text) = long_bracket(source, b'[')?;
+    for at in 0..text.len() {
+        if let Some((closing_level, rest)) = long_bracket(&text[at..], b']')
+            && closing_level == level
+        {
+            return Some((&text[..at], rest));
+        }
+    }
+    Some((text, &[]))
+}
+
+/// If the source begins with two of `bracket` and only `=` between them, returns the number of `=` and the source after them.
+fn long_bracket(source: &[u8], bracket: u8) -> Option<(usize, &[u8])> {
+    let inside = source.strip_prefix(&[bracket])?;
+    let level = inside.iter().take_while(|byte| **byte == b'=').count();
+    Some((level, inside[level..].strip_prefix(&[bracket])?))
 }
 
 /// The `KEYS` of one run, and which of them the script increments.
@@ -63,6 +123,31 @@ pub(super) fn count_first_hit(call: &mut Call, key: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn comments_and_strings_are_not_code() {
+        let texts = [
+            "-- @\n",
+            "-- it's @\r",
+            "--[ @\n",
+            "---[[ @\n",
+            "--[[\n@\n]]",
+            "--[==[ ]] ]=]\n@ ]==]",
+            r#"s = "@""#,
+            r#"s = "\" @ \\""#,
+            "s = [[@]]",
+            "s = [=[ ]] @ ]=]",
+            "s = `@`",
+            "s = '--'",
+            "s = '[['",
+            "s = '(incr, KEYS[1])'",
+        ];
+        for text in texts {
+            let before = text.replace('@', "redis.call('INCR', KEYS[1])");
+            let source = format!("{before} redis.call([[INCR]], --[[ the key ]] KEYS[2]) --");
+            assert_eq!(IncrementedKeys::of(source.as_bytes()), IncrementedKeys(0b10), "{source}");
+        }
+    }
 
     #[test]
     fn only_increments_of_whole_keys_are_found() {

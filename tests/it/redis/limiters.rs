@@ -94,3 +94,16 @@ async fn other_writes_of_scripts_stay_values() {
     }
     expect_everywhere(&cluster, ports, "MGET hits reset budget flag", json!([["2", "1", "50", "1"]])).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn comment_or_string_does_not_turn_a_set_into_an_increment() {
+    let (cluster, ports) = cluster(&[]).await;
+    cluster.cut_off(0);
+    for mut client in [ports[0], ports[1]].map(Client::connect) {
+        for (key, text) in [("a", "-- @"), ("b", "--[[\n@\n]]"), ("c", "local s = \"@\""), ("d", "local s = [=[@]=]")] {
+            let script = text.replace('@', "redis.call('INCR', KEYS[1])") + "\nreturn redis.call('SET', KEYS[1], 1)";
+            assert_eq!(client.ask(&[b"EVAL", script.as_bytes(), b"1", key.as_bytes()]), "+OK");
+        }
+    }
+    expect_everywhere(&cluster, ports, "MGET a b c d", json!([["1", "1", "1", "1"]])).await;
+}
