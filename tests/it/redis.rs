@@ -2,9 +2,11 @@
 
 mod access;
 mod blocking;
+pub(crate) mod busy_client;
 pub(crate) mod client;
 mod cluster;
-mod collections;
+pub(crate) mod collections;
+mod collisions;
 mod concurrent;
 mod copy;
 mod costs;
@@ -12,6 +14,7 @@ mod differential;
 mod events;
 mod examples;
 mod faults;
+mod floats;
 mod floods;
 mod generator;
 mod http;
@@ -21,6 +24,7 @@ mod limiters;
 mod node;
 mod ordered;
 mod pubsub;
+pub(crate) mod removals;
 mod repeats;
 mod scripts;
 mod sentinel;
@@ -113,7 +117,7 @@ pub(crate) async fn heal_by_state_transfer(cluster: &Cluster, ports: [u16; 3]) {
 }
 
 /// Waits until a write of `later` is newer than all writes of `earlier` so far.
-async fn until_newer(later: &mut Client, earlier: &mut Client) {
+pub(crate) async fn until_newer(later: &mut Client, earlier: &mut Client) {
     /// Timestamps follow the wall clock, from which a node's cluster time can differ a little.
     const MARGIN_MS: u64 = 50;
     let now = later.time_ms().max(earlier.time_ms());

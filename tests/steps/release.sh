@@ -39,7 +39,7 @@ step_package() {
 
 # The tests of processes, with more kills and disk faults than in CI. The steps `conformance` and `long` have the others.
 step_static() {
-  local others='test(/^cluster::scenarios::/) | test(/^faults::.*::long_/)'
+  local others='test(/^cluster::scenarios::/) | test(/^(faults|redis::removals)::.*::long_/)'
   need_static_binary
   need_haproxy
   need_nextest
@@ -171,8 +171,20 @@ step_console() {
   run_ignored "${tests_of[console]}" --test-threads 1
 }
 
+long_removals='test(/^redis::removals::.*::long_/)'
+
+# A part of the step `long`. Its image has a name of its own, because other steps build theirs meanwhile.
+step_removals() {
+  export CAUSEWAY_IMAGE=causeway-test:removals
+  need_static_binary
+  need_docker
+  deploy/offline/node-image --from "$binary"
+  run_ignored "$long_removals" --test-threads 1 --success-output final
+}
+
 step_long() {
-  run_ignored "($long_tests) - ${tests_of[compose]}"
+  run_ignored "($long_tests) - ${tests_of[compose]} - $long_removals"
+  (step_removals)
   timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages

@@ -116,7 +116,7 @@ impl<S: Read + Write> Client<S> {
 
 /// Returns the items of an array of strings.
 #[track_caller]
-pub(super) fn strings(reply: &Value) -> Vec<String> {
+pub(crate) fn strings(reply: &Value) -> Vec<String> {
     serde_json::from_value(reply.clone()).unwrap()
 }
 

@@ -62,15 +62,16 @@ async fn hash_written_field_by_field_logs_each_field_once() {
     assert_eq!(client.call("HLEN h"), FIELDS);
 }
 
+pub(crate) fn backup_bytes(port: u16) -> u64 {
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("backup");
+    ask(port, &["backup", file.to_str().unwrap()]).printed();
+    fs::metadata(file).unwrap().len()
+}
+
 /// Waits until a backup of the node has no room for many records.
-async fn until_few_records(port: u16) {
-    let backup_bytes = || {
-        let directory = TempDir::new().unwrap();
-        let file = directory.path().join("backup");
-        ask(port, &["backup", file.to_str().unwrap()]).printed();
-        fs::metadata(file).unwrap().len()
-    };
-    until(async || (backup_bytes() < 2_000).then_some(()), async || format!("{} bytes", backup_bytes())).await;
+pub(crate) async fn until_few_records(port: u16) {
+    until(async || (backup_bytes(port) < 2_000).then_some(()), async || format!("{} bytes", backup_bytes(port))).await;
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use crate::support::process::{Process, causeway};
 const VALUE_BYTES: usize = 256 << 10;
 const KEYS: usize = 24;
 /// No cache has room for a large value, or for many keys.
-const SMALL_CACHE: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "1048576");
+pub(super) const SMALL_CACHE: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "1048576");
 
 /// Returns the bytes that a node has read, without those of compactions.
 fn read_bytes(node: &Process) -> usize {
@@ -33,7 +33,7 @@ fn read_bytes(node: &Process) -> usize {
 }
 
 /// Returns a result, and how many bytes the node read meanwhile.
-async fn measured<T>(node: &Process, work: impl AsyncFnOnce() -> T) -> (T, usize) {
+pub(super) async fn measured<T>(node: &Process, work: impl AsyncFnOnce() -> T) -> (T, usize) {
     let before = read_bytes(node);
     let result = work().await;
     (result, read_bytes(node).saturating_sub(before))

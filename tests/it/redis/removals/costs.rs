@@ -1,0 +1,75 @@
+//! No command walks over removed elements. The measure is the bytes that a node reads from its tables.
+
+use serde_json::json;
+
+use super::{MANY, increment_fields};
+use crate::redis::client::Client;
+use crate::redis::cluster;
+use crate::redis::costs::{SMALL_CACHE, measured};
+use crate::support::process::Process;
+use crate::support::until;
+
+const ROUNDS: usize = 40;
+/// About what one walk over the records of [`long_names`] reads.
+const WALK_BYTES: usize = 200 * MANY;
+/// A node may read the removed elements a few times to free their space, but not in each round.
+const MAX_READ_BYTES: usize = 10 * WALK_BYTES;
+
+/// Returns more names than the cache holds.
+fn long_names() -> impl Iterator<Item = String> {
+    (0..MANY).map(|number| format!("{number:05}").repeat(20))
+}
+
+/// Moves all records of a node into tables, and waits until the measure sees a walk over the last of them.
+async fn flush(node: &Process, client: &mut Client) {
+    const WRITE_BUFFER_MIB: usize = 32;
+    client.call_in_batches("RPUSH reference", long_names());
+    for filler in 0..WRITE_BUFFER_MIB + 2 {
+        client.call(&format!("SET filler{filler} {}", "f".repeat(1 << 20)));
+    }
+    let mut walk = async || measured(node, async || client.call("LPOS reference missing")).await.1;
+    // The flush reads, too, so one measurement could mislead.
+    let reads_tables = async || (walk().await.min(walk().await) > WALK_BYTES / 2).then_some(());
+    until(reads_tables, async || "no walk reads a table".into()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn queue_is_cheap_after_a_large_removal_at_a_node_that_is_cut_off() {
+    let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
+    let mut client = Client::connect(ports[0]);
+    cluster.cut_off(0);
+    client.call_in_batches("RPUSH deleted", long_names());
+    client.call_in_batches("RPUSH trimmed", long_names());
+    flush(&cluster.nodes[0], &mut client).await;
+    for (key, removal) in [("deleted", "DEL deleted"), ("trimmed", "LTRIM trimmed -1 -1")] {
+        client.call(removal);
+        let rounds = async || {
+            for _ in 0..ROUNDS {
+                client.call(&format!("RPUSH {key} job"));
+                assert!(client.call(&format!("LPOP {key}")).is_string());
+            }
+        };
+        let ((), bytes) = measured(&cluster.nodes[0], rounds).await;
+        assert!(bytes < MAX_READ_BYTES, "{key}: {ROUNDS} rounds read {bytes} bytes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn hgetall_reads_no_tombstones() {
+    let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
+    let [mut here, mut there, _] = ports.map(Client::connect);
+    there.call("HINCRBY h left 1");
+    increment_fields(&mut there, "h", long_names());
+    cluster.cut_off(0);
+    here.call_in_batches("HDEL h", long_names());
+    flush(&cluster.nodes[0], &mut here).await;
+    let rounds = async || {
+        for _ in 0..ROUNDS {
+            assert_eq!(here.call("HGETALL h"), json!(["left", "1"]));
+        }
+    };
+    let ((), bytes) = measured(&cluster.nodes[0], rounds).await;
+    assert!(bytes < MAX_READ_BYTES, "{ROUNDS} rounds read {bytes} bytes");
+}
