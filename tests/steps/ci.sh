@@ -68,11 +68,15 @@ step_upgrade() {
 }
 
 upgrade_from() { # upgrade_from VERSION
-  # Only 0.1.0 lacks extended values.
-  local other=extended
-  [ "$1" != 0.1.0 ] || other=kinds
+  local others # the tests that need another release
+  case $1 in
+  0.1.0) others='kinds|clearings' ;;
+  0.2.0) others='extended|clearings' ;;
+  0.3.0) others='extended|kinds::(messages|old_forms)|unheard::older_peer_that_was_never_heard' ;;
+  *) fail "tests/steps/ci.sh does not say which upgrade tests apply to $1" ;;
+  esac
   need_release "$1"
-  run_ignored "${tests_of[upgrade]} - test(::upgrade::$other::)"
+  run_ignored "${tests_of[upgrade]} - test(/::upgrade::($others)/)"
 }
 
 step_planted() {

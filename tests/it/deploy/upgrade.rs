@@ -4,6 +4,7 @@
 //! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from a commit that
 //! `tests/upgrade/releases` names.
 
+mod clearings;
 mod extended;
 mod kinds;
 mod unheard;
@@ -30,6 +31,8 @@ use crate::support::random::Random;
 use crate::support::{setting, until};
 
 const NODES: usize = 3;
+
+const NEWEST_FORMAT: u32 = 9;
 
 /// The pause between two writes of a writer.
 const THINK: Duration = Duration::from_millis(4);
@@ -191,14 +194,14 @@ impl Upgrade {
     /// Starts the previous version on a directory of this one. If the directory's format is newer, the start fails and
     /// changes nothing; otherwise, the node works.
     async fn go_back(&mut self, node: usize, previous: &Path) {
+        self.stop(node).await;
         let format = format_of(&self.cluster.launches[node], node);
         let (this, before) = (self.launch_of(node, None), self.launch_of(node, Some(previous)));
         if format == self.format {
-            self.replace(node, before).await;
+            self.start_again(node, before).await;
             self.check("one went back").await;
             self.replace(node, this).await;
         } else {
-            self.stop(node).await;
             let mut refused = before.start();
             let ended = refused.until_ready_or_ended().await.unwrap_or_else(|| panic!("it went back to an old format"));
             assert!(!ended.success(), "{ended}");
@@ -232,6 +235,12 @@ impl Upgrade {
 
 fn format_of(launch: &Launch, node: usize) -> u32 {
     identity_of(launch, node).format
+}
+
+/// Waits until a node has raised its directory's format, which it does once it has heard that all peers are upgraded.
+async fn until_newest_format(launch: &Launch, node: usize) {
+    let is_raised = async || (format_of(launch, node) == NEWEST_FORMAT).then_some(());
+    until(is_raised, async || format!("node {node} has format {}", format_of(launch, node))).await;
 }
 
 fn identity_of(launch: &Launch, node: usize) -> identity::StoredIdentity {

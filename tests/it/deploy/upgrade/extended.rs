@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{NODES, identity_of, previous};
+use super::{NODES, identity_of, previous, until_newest_format};
 use crate::support::api::send;
 use crate::support::cluster::Cluster;
 use crate::support::process::{causeway, causeway_at};
@@ -138,10 +138,11 @@ async fn downgrade_works_until_the_first_extended_write() {
     let message = restore_with(&previous, &cluster).unwrap_err();
     assert!(message.contains(NEWER_RECORD), "{message}");
     for node in 0..NODES {
+        until_newest_format(&cluster.launches[node], node).await;
         cluster.nodes[node].crash();
         let mut older = cluster.launches[node].clone().of(Some(&previous)).start();
         assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-        assert!(older.log().contains("has format 8; this version reads up to 4: start it with a newer version"));
+        assert!(older.log().contains("has format 9; this version reads up to 4: start it with a newer version"));
         cluster.restart(node).await;
         assert_eq!(cluster.api(node).read("visits").await.as_deref(), Some("1"));
     }

@@ -48,7 +48,7 @@ async fn new_node_writes_nothing_that_its_running_peers_cannot_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binary of a release"]
+#[ignore = "needs the binary of release 0.1.0 or 0.2.0"]
 async fn older_peer_that_was_never_heard_gets_everything_after_its_upgrade() {
     // The first time, the writes are still in the log. The second time, the peers need a state transfer.
     for fillers in [0, 28] {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::deploy::upgrade::extended::switch;
-use crate::deploy::upgrade::{NODES, format_of, previous};
+use crate::deploy::upgrade::{NODES, format_of, previous, until_newest_format};
 use crate::redis::client::{Client, is_error};
 use crate::redis::{cluster_with, expect_everywhere};
 use crate::support::until;
@@ -35,5 +35,7 @@ async fn publishing_is_refused_until_the_last_node_is_upgraded() {
     until(works, async || "messages are still refused".into()).await;
     assert_eq!([subscriber.reply(), last.reply()], [(); 2].map(|()| json!(["message", "news", "d"])));
     // Release 0.2.0 can't read the message in the log, so it must refuse the directory.
-    assert_eq!([0, 2].map(|node| format_of(&cluster.launches[node], node)), [8, 8]);
+    for node in [0, 2] {
+        until_newest_format(&cluster.launches[node], node).await;
+    }
 }

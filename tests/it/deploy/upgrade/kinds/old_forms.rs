@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::deploy::upgrade::extended::switch;
-use crate::deploy::upgrade::{NODES, previous};
+use crate::deploy::upgrade::{NODES, previous, until_newest_format};
 use crate::redis::client::{Client, is_error};
+use crate::redis::removals::names;
 use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer};
 use crate::support::api::Api;
 use crate::support::cluster::Cluster;
@@ -174,10 +175,11 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
     until_sets_work(ports).await;
     expect_everywhere(&cluster, ports, "SMEMBERS upgraded", json!([["x"]])).await;
     assert!(!back_up_with(&previous(), cluster.api(0), &directory.path().join("new")));
+    until_newest_format(&cluster.launches[0], 0).await;
     cluster.nodes[0].crash();
     let mut older = cluster.launches[0].clone().of(Some(&previous())).start();
     assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-    assert!(older.log().contains("has format 8; this version reads up to 7"), "{}", older.log());
+    assert!(older.log().contains("has format 9; this version reads up to 7"), "{}", older.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,4 +197,32 @@ async fn state_transfers_work_in_both_directions() {
         check_old_values(&received);
         expect_shown(&cluster, ports, &received).await;
     }
+}
+
+/// The old hash is one value in memory, so only CPU time shows how often a command walks over it.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of release 0.2.0"]
+async fn hdel_does_not_walk_an_old_hash_for_each_field() {
+    const FIELDS: usize = 20_000;
+    const WALKS: usize = 10;
+    let (mut cluster, ports) = cluster_with(|_, launch| launch.of(Some(&previous()))).await;
+    Client::connect(ports[0]).call(&format!("HSET h {} 1; WAIT 2 0", Vec::from_iter(names(FIELDS)).join(" 1 ")));
+    for node in 0..NODES {
+        switch(&mut cluster, node, None).await;
+    }
+    until_sets_work(ports).await;
+    let mut client = Client::connect(ports[0]);
+    let mut cost = |commands: &str| {
+        let before = cluster.nodes[0].cpu_time();
+        client.call(commands);
+        cluster.nodes[0].cpu_time() - before
+    };
+    let walks = cost(&["HGETALL h"; WALKS].join("; "));
+    // The second command also meets the tombstones of the first.
+    for first in [0, 1] {
+        let fields = Vec::from_iter(names(FIELDS).skip(first).step_by(20));
+        let delete = cost(&format!("HDEL h {}", fields.join(" ")));
+        assert!(delete <= 2 * walks, "HDEL took {delete:?} of CPU time, and {WALKS} HGETALLs {walks:?}");
+    }
+    expect_everywhere(&cluster, ports, "HLEN h; HMGET h e00021 e00022", json!([FIELDS - 2_000, [null, "1"]])).await;
 }
