@@ -114,6 +114,10 @@ impl Collection {
         Box::new(join(stored, self.legacy.names_in(range).into_iter(), range.is_reverse).map(move |joined| {
             let (address, record, name) = joined?;
             let record = record.unwrap_or_default();
+            // A tombstone lacks its long name, and must not be taken for the field with the empty name.
+            if name.is_none() && !record.has_value() {
+                return Ok((address, None));
+            }
             let name = name.unwrap_or_else(|| name_of(&address, &record));
             let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
             Ok((address.clone(), Some(Element { address, name, value })))
