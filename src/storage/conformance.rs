@@ -19,7 +19,7 @@ use super::{
 use crate::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
 use crate::format;
 use crate::replica::{Append, Checkpoint, KeyStates, KeyUpdate, Op, OpRange, Recovered};
-use crate::types::{Entry, Key, LegacyValue, Siblings, Value};
+use crate::types::{Entry, Key, LegacyValue, Number, Siblings, Value};
 
 /// A data directory that can be opened again and again, and is removed when this is dropped.
 pub(super) struct OnDisk(pub(super) TempDir, DiskOptions);
@@ -122,7 +122,13 @@ fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &En
     let before = siblings.summary();
     siblings.apply_entry(dot, hlc, position, entry, &mut []);
     let sum = if let Some(Value::Legacy(LegacyValue::Part(part))) = entry.value { Some(part) } else { None };
-    KeyUpdate { key: entry.key.clone(), before, siblings: siblings.clone(), elements: Vec::new(), sum }
+    KeyUpdate {
+        key: entry.key.clone(),
+        before,
+        siblings: siblings.clone(),
+        elements: Vec::new(),
+        sum: sum.map(Number::Whole),
+    }
 }
 
 fn stored(append: &Append) -> StoredOp {

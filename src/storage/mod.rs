@@ -34,7 +34,7 @@ use self::holds::Holds;
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::format;
 use crate::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
-use crate::types::{Address, Key, MinProtocol, Removal, Siblings};
+use crate::types::{Address, Key, MinProtocol, Number, Removal, Siblings};
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -231,7 +231,7 @@ pub struct StoredOp {
 pub struct EntrySum {
     /// The index of the entry.
     pub entry: u32,
-    pub sum: i128,
+    pub sum: Number,
     /// The dots under which a client may hold the previous sum: of the counter's other parts, the one that arrived last (as
     /// in a watch) and the newest (as in a read).
     pub previous: Option<[Dot; 2]>,

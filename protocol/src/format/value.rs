@@ -10,7 +10,8 @@ use minicbor::{Decode, Encode};
 
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    ByteString, CollectionType, DataType, Expiry, Field, LegacyValue, Map, Meta, Name, Part, Reset, Score, Value,
+    ByteString, CollectionType, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta, Name, Number, Part, Reset,
+    Score, Value,
 };
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
@@ -29,12 +30,16 @@ const TOMBSTONE: u8 = 7;
 const CLEARING: u8 = 8;
 /// The bytes are those of [`Score::to_bytes`].
 const SCORE: u8 = 9;
+/// The bytes are a [`DecimalPartDto`].
+const DECIMAL_PART: u8 = 10;
 
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
 
 /// Run, total, base, continued string.
 type PartDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
+/// Run, total, base, continued string, whether a float increment wrote the part.
+type DecimalPartDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);
 
 impl<C> Encode<C> for Value {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
@@ -43,7 +48,10 @@ impl<C> Encode<C> for Value {
             Self::String(ByteString::Binary(bytes)) => (BINARY, bytes),
             Self::Legacy(LegacyValue::Part(part)) => (OLD_PART, &part.to_be_bytes()),
             Self::Legacy(LegacyValue::Map(map)) => (OLD_MAP, &encode_map(map)),
-            Self::Part(part) => (PART, &encode_part(part)),
+            Self::Part(part) => match part.total {
+                Number::Whole(total) => (PART, &encode_whole_part(part, total)),
+                Number::Decimal(total) => (DECIMAL_PART, &encode_decimal_part(part, total)),
+            },
             Self::Head(kind) => (HEAD, &[*kind as u8]),
             Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
             Self::Renewal(_) => (RENEWAL, &[]),
@@ -70,11 +78,8 @@ impl<'b, C> Decode<'b, C> for Value {
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
             (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::Legacy(LegacyValue::Map(map.into()))),
-            (PART, bytes) => {
-                let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
-                let (total, base) = (i128::from_be_bytes(total.into()), base.map(|(hlc, number)| (Hlc(hlc), number)));
-                Ok(Self::Part(Part { run, total, base, continues }.into()))
-            }
+            (PART, bytes) => Ok(Self::Part(decode_whole_part(bytes)?.into())),
+            (DECIMAL_PART, bytes) => Ok(Self::Part(decode_decimal_part(bytes)?.into())),
             (HEAD, [kind]) => collection_type(*kind).map(Self::Head),
             (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Self::Renewal(DataType::Collection(kind))),
             (RENEWAL, []) => Ok(Self::Renewal(DataType::Counter)),
@@ -93,11 +98,65 @@ pub(super) fn collection_type(number: u8) -> Result<CollectionType, decode::Erro
     CollectionType::of_number(number).ok_or_else(|| decode::Error::unknown_variant(number.into()))
 }
 
-fn encode_part(Part { run, total, base, continues }: &Part) -> Vec<u8> {
-    let dto: PartDto = (*run, total.to_be_bytes().into(), base.map(|(hlc, number)| (hlc.0, number)), *continues);
+fn encode_whole_part(part: &Part, total: i128) -> Vec<u8> {
+    debug_assert!(!part.is_float);
+    let base = part.base.map(|(hlc, base)| (hlc.0, base.truncated() as i64));
+    encode_part::<PartDto>((part.run, total.to_be_bytes().into(), base, part.continues))
+}
+
+fn encode_decimal_part(part: &Part, total: Decimal) -> Vec<u8> {
+    let base = part.base.map(|(hlc, base)| (hlc.0, base.to_decimal()));
+    encode_part::<DecimalPartDto>((part.run, total, base, part.continues, part.is_float))
+}
+
+fn encode_part<Dto: Encode<()>>(dto: Dto) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(80);
     minicbor::encode(dto, &mut bytes).expect("writing to memory can't fail");
     bytes
+}
+
+fn decode_whole_part(bytes: &[u8]) -> Result<Part, decode::Error> {
+    let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
+    let base = base.map(|(hlc, base)| (Hlc(hlc), base.into()));
+    Ok(Part { run, total: Number::Whole(i128::from_be_bytes(total.into())), base, continues, is_float: false })
+}
+
+fn decode_decimal_part(bytes: &[u8]) -> Result<Part, decode::Error> {
+    let (run, total, base, continues, is_float): DecimalPartDto = minicbor::decode(bytes)?;
+    let base = base.map(|(hlc, base)| (Hlc(hlc), Number::Decimal(base)));
+    Ok(Part { run, total: Number::Decimal(total), base, continues, is_float })
+}
+
+impl<C> Encode<C> for Decimal {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        to.bytes(&self.units.to_be_bytes())?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Decimal {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        Ok(Self { units: i128::from_be_bytes(from.decode::<Wide>()?.into()) })
+    }
+}
+
+/// The total of a reset. An array around it tells a decimal from a whole number.
+impl<C> Encode<C> for Number {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        match self {
+            Self::Whole(whole) => to.bytes(&whole.to_be_bytes())?.ok(),
+            Self::Decimal(decimal) => to.encode((decimal,))?.ok(),
+        }
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Number {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        if from.datatype()? == Type::Array {
+            let (decimal,) = from.decode()?;
+            return Ok(Self::Decimal(decimal));
+        }
+        Ok(Self::Whole(i128::from_be_bytes(from.decode::<Wide>()?.into())))
+    }
 }
 
 impl<C> Encode<C> for Name {
@@ -122,7 +181,7 @@ struct MetaDto<'a> {
     written: u64,
     /// Part, run, total, time.
     #[n(2)]
-    resets: Option<Vec<(Dot, u64, Wide, u64)>>,
+    resets: Option<Vec<(Dot, u64, Number, u64)>>,
     #[b(3)]
     name: Option<&'a ByteSlice>,
     #[n(4)]
@@ -133,7 +192,7 @@ struct MetaDto<'a> {
 
 impl<C> Encode<C> for Meta {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total.to_be_bytes().into(), it.at.0));
+        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total, it.at.0));
         let dto = MetaDto {
             since: self.since.0,
             written: self.written.0,
@@ -149,12 +208,7 @@ impl<C> Encode<C> for Meta {
 impl<'b, C> Decode<'b, C> for Meta {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let MetaDto { since, written, resets, name, is_apart, over } = from.decode_with(context)?;
-        let reset = |(part, run, total, at): (Dot, u64, Wide, u64)| Reset {
-            part,
-            run,
-            total: i128::from_be_bytes(total.into()),
-            at: WallMs(at),
-        };
+        let reset = |(part, run, total, at): (Dot, u64, Number, u64)| Reset { part, run, total, at: WallMs(at) };
         Ok(Self {
             since: WallMs(since),
             written: WallMs(written),

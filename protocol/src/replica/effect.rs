@@ -10,7 +10,9 @@ use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
-use crate::types::{Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, Siblings};
+use crate::types::{
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, Number, Siblings,
+};
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -301,7 +303,7 @@ pub struct KeyUpdate {
     pub elements: Vec<(Name, Siblings)>,
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
-    pub sum: Option<i128>,
+    pub sum: Option<Number>,
 }
 
 /// The replica's state apart from the keys and the log, as of the last appended op. Every commit stores it.

@@ -225,7 +225,7 @@ fn change_hash(key: &str, change: &Change) -> u128 {
         Change::Delete | Change::Restart(..) | Change::Elements(..) | Change::RemoveExpired(_) => (0, 0, None),
         Change::Set(_, ExpiryChange::Set(ttl)) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
-        Change::Add(add) => (3, add.amount as i64, add.ttl),
+        Change::Add(add) => (3, add.amount.truncated() as i64, add.ttl),
         Change::Set(_, ExpiryChange::Keep(expiry)) => (4, expiry.at.0.cast_signed(), None),
     };
     let ttl_ms = match ttl {

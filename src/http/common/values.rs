@@ -105,6 +105,6 @@ pub(crate) fn has_collection(siblings: &Siblings<ShownValue>) -> bool {
 pub(crate) fn collection_type(value: &ShownValue) -> Option<CollectionType> {
     match value {
         ShownValue::Collection(collection) => Some(collection.kind),
-        ShownValue::String(_) | ShownValue::Counter(_) => None,
+        ShownValue::String(_) | ShownValue::Counter(_) | ShownValue::Float(_) => None,
     }
 }

@@ -179,7 +179,9 @@ impl KeyRead<'_> {
                 let encode = |key: &str, value: &ShownValue| reader.encode(key, value, query.encoding);
                 (state.sibling_json.of(key, query, siblings, context, encode)?, JSON)
             }
-            ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) => (body_of(&shown.value), TEXT),
+            ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) | ShownValue::Float(_) => {
+                (body_of(&shown.value), TEXT)
+            }
             ShownValue::String(ByteString::Binary(_)) => (body_of(&shown.value), BINARY),
             ShownValue::Collection(collection) => (reader.msgpack(key, collection)?.into(), MSGPACK),
         };

@@ -2,7 +2,7 @@
 
 use crate::redis::call::Call;
 use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, error};
-use crate::redis::numbers::{Decimal, integer};
+use crate::redis::numbers::{FloatOperand, integer};
 use crate::redis::reply::Reply;
 use crate::security::auth::Scope;
 use crate::types::ShownValue;
@@ -34,8 +34,8 @@ pub(super) fn add(call: &mut Call, take_amount: fn(&mut Call) -> Result<i64>) ->
 pub(super) fn incrbyfloat(call: &mut Call) -> Result<Reply> {
     let (key, amount) = (call.key()?, call.bytes()?);
     let old = call.keys.string(&key)?;
-    let before = old.as_ref().map_or(Some(Decimal::ZERO), |old| Decimal::parse(&old.value.bytes()));
-    let sum = before.ok_or(NOT_A_FLOAT)?.plus(Decimal::parse(amount).ok_or(NOT_A_FLOAT)?)?;
-    call.keys.update(&key, old.as_ref(), sum.as_bytes())?;
+    let before = old.as_ref().map_or(Some(FloatOperand::ZERO), |old| FloatOperand::parse(&old.value.bytes()));
+    let sum = before.ok_or(NOT_A_FLOAT)?.plus(FloatOperand::parse(amount).ok_or(NOT_A_FLOAT)?)?;
+    call.keys.raise_float(&key, old.as_ref(), sum.as_bytes())?;
     Ok(sum[..].into())
 }

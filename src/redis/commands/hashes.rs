@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::elements;
 use crate::redis::call::Call;
 use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
-use crate::redis::numbers::{Decimal, integer};
+use crate::redis::numbers::{FloatOperand, integer};
 use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::Hash;
 use crate::types::Element;
@@ -71,12 +71,13 @@ pub(super) fn hincrby(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn hincrbyfloat(call: &mut Call) -> Result<Reply> {
-    let (key, name, amount) = (call.key()?, call.bytes()?, Decimal::parse(call.bytes()?).ok_or(NOT_A_FLOAT)?);
+    let (key, name, amount) = (call.key()?, call.bytes()?, FloatOperand::parse(call.bytes()?).ok_or(NOT_A_FLOAT)?);
     if !amount.is_finite() {
         return Err(error("value is NaN or Infinity"));
     }
-    let before = call.keys.element(&key, Hash, name)?.map_or(Some(Decimal::ZERO), |value| Decimal::parse(&value));
+    let before =
+        call.keys.element(&key, Hash, name)?.map_or(Some(FloatOperand::ZERO), |value| FloatOperand::parse(&value));
     let sum = before.ok_or(error("hash value is not a float"))?.plus(amount)?;
-    call.keys.put_element(&key, Hash, name, sum.as_bytes())?;
+    call.keys.raise_float_field(&key, name, sum.as_bytes())?;
     Ok(sum[..].into())
 }

@@ -8,10 +8,10 @@ use proptest::prelude::*;
 
 use super::cursors::ScanCursors;
 use super::glob::Glob;
-use super::numbers::{Decimal, integer};
+use super::numbers::{FloatOperand, integer};
 
 fn sum(one: &str, other: &str) -> Option<String> {
-    Decimal::parse(one.as_bytes())?.plus(Decimal::parse(other.as_bytes())?).ok()
+    FloatOperand::parse(one.as_bytes())?.plus(FloatOperand::parse(other.as_bytes())?).ok()
 }
 
 proptest! {

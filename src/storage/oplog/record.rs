@@ -7,6 +7,7 @@
 use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use crate::replica::Totals;
 use crate::storage::{EntrySum, StoredOp};
+use crate::types::{Decimal, Number};
 
 /// The bytes of length and checksum.
 pub(super) const HEADER_BYTES: usize = 8;
@@ -17,6 +18,8 @@ const OP_WITH_SUMS: u8 = 4;
 
 /// An [`EntrySum`] as nine numbers: the entry, the low and the high half of the sum, and two dots or zeros.
 pub(super) type SumBytes = [[u8; 8]; 9];
+/// Set in the first of these numbers if the sum is a [`Decimal`].
+const DECIMAL_FLAG: u64 = 1 << 32;
 const COMMIT_BYTES: usize = 1 + 6 * 8;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -61,14 +64,19 @@ pub(super) fn write_op_head(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
 fn write_sum(buffer: &mut Vec<u8>, &EntrySum { entry, sum, previous }: &EntrySum) {
     let numbers = |Dot { origin, counter }| [origin.node.0.into(), origin.incarnation.0, counter];
     let [latest, newest] = previous.map_or([[0; 3]; 2], |dots| dots.map(numbers));
-    let all = [[entry.into(), sum as u64, (sum >> 64) as u64], latest, newest];
+    let (flag, sum) = match sum {
+        Number::Whole(whole) => (0, whole),
+        Number::Decimal(decimal) => (DECIMAL_FLAG, decimal.units),
+    };
+    let all = [[u64::from(entry) | flag, sum as u64, (sum >> 64) as u64], latest, newest];
     buffer.extend(all.into_iter().flatten().flat_map(u64::to_le_bytes));
 }
 
 pub(super) fn read_sum(bytes: &SumBytes) -> EntrySum {
     let [entry, low, high, dots @ ..] = bytes.map(u64::from_le_bytes);
     let dots = [0, 3].map(|at| Origin::new(NodeId(dots[at] as u32), Incarnation(dots[at + 1])).dot(dots[at + 2]));
-    let sum = i128::from(high) << 64 | i128::from(low);
+    let units = i128::from(high) << 64 | i128::from(low);
+    let sum = if entry & DECIMAL_FLAG == 0 { Number::Whole(units) } else { Number::Decimal(Decimal { units }) };
     EntrySum { entry: entry as u32, sum, previous: (dots[0].counter > 0).then_some(dots) }
 }
 
@@ -172,4 +180,22 @@ fn checksum(salt: u32, length: u32, body: &[u8]) -> u32 {
     hasher.update(&length.to_le_bytes());
     hasher.update(body);
     hasher.finalize()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_match_golden_bytes() {
+        for (sum, flag) in [(Number::Whole(-2), 0), (Number::Decimal(Decimal { units: -2 }), 1)] {
+            let mut golden = SumBytes::default();
+            golden[..3].copy_from_slice(&[[7, 0, 0, 0, flag, 0, 0, 0], (-2_i64).to_le_bytes(), [0xff; 8]]);
+            let sum = EntrySum { entry: 7, sum, previous: None };
+            let mut written = Vec::new();
+            write_sum(&mut written, &sum);
+            assert_eq!(written, golden.as_flattened());
+            assert_eq!(read_sum(&golden), sum);
+        }
+    }
 }

@@ -16,13 +16,19 @@ fn times() -> Meta {
 }
 
 fn full_meta() -> Meta {
-    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: -5, at: WallMs(1_500) }];
+    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: (-5).into(), at: WallMs(1_500) }];
     Meta { resets, name: Some(b"long"[..].into()), is_apart: true, over: Hlc(98), ..times() }
 }
 
 /// Every new kind of value but scores.
 pub(super) fn op_with_elements() -> Op {
-    let part = Part { run: 6, total: -2, base: Some((Hlc(97), 10)), continues: Some(dot(1, 2, 1)) };
+    let part = Part {
+        run: 6,
+        total: (-2).into(),
+        base: Some((Hlc(97), 10.into())),
+        continues: Some(dot(1, 2, 1)),
+        is_float: false,
+    };
     let element = |name, value, meta: Option<Meta>| ElementEntry {
         name,
         value,

@@ -1,10 +1,11 @@
 //! Golden bytes. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the protocol),
 //! `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
-//! directory format 5, `fixtures/protocol3` and `protocol4` what these versions add. Released fixtures never change. A new version gets its
+//! directory format 5, `fixtures/protocol3` to `protocol5` what these versions add. Released fixtures never change. A new version gets its
 //! own directory, and the old ones must still be readable.
 
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
+use super::examples_of_floats as floats;
 use super::examples_of_protocol_4 as new;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
@@ -47,6 +48,14 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
+golden!(
+    tombstone_with_decimal_reset,
+    "protocol5",
+    floats::tombstone_with_decimal_reset(),
+    siblings::encode,
+    siblings::decode
+);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);

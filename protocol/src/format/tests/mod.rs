@@ -5,6 +5,7 @@ mod backup;
 mod canonical;
 mod context;
 mod examples;
+mod examples_of_floats;
 mod examples_of_protocol_4;
 mod golden;
 mod state_transfer;

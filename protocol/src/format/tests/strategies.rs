@@ -18,8 +18,8 @@ use crate::replica::{
     TraceContext,
 };
 use crate::types::{
-    Address, Cause, CollectionType, DataType, ElementEntry, End, Entry, Expiry, LegacyValue, Map, Message, Meta, Name,
-    Part, Reset, Score, Sibling, Siblings, Value,
+    Address, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, LegacyValue, Map, Message,
+    Meta, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -58,10 +58,16 @@ fn any_kind() -> impl Strategy<Value = CollectionType> {
     proptest::sample::select(&CollectionType::ALL[..])
 }
 
+fn any_amount() -> impl Strategy<Value = Number> {
+    let decimal = any::<i128>().prop_map(|units| Number::Decimal(Decimal { units }));
+    prop_oneof![3 => any::<i128>().prop_map(Number::Whole), 1 => decimal]
+}
+
 fn any_new_form() -> impl Strategy<Value = Value> {
-    let part = (any::<(u64, i128, Option<(u64, i64)>)>(), option::of(any_dot())).prop_map(
-        |((run, total, base), continues)| {
-            Value::Part(Part { run, total, base: base.map(|(hlc, number)| (Hlc(hlc), number)), continues }.into())
+    let part = (any::<(u64, Option<(u64, i64)>)>(), vec(any_amount(), 1..3), option::of(any_dot())).prop_map(
+        |((run, base), amounts, continues)| {
+            let base = base.map(|(hlc, number)| (Hlc(hlc), number.into()));
+            Value::Part(amounts.into_iter().fold(Part { base, continues, ..Part::empty(run) }, Part::plus).into())
         },
     );
     let renewal =
@@ -72,7 +78,7 @@ fn any_new_form() -> impl Strategy<Value = Value> {
 }
 
 fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
-    let reset = (any_dot(), any::<(u64, i128, u64)>()).prop_map(|(part, (run, total, at))| Reset {
+    let reset = (any_dot(), any_amount(), any::<(u64, u64)>()).prop_map(|(part, total, (run, at))| Reset {
         part,
         run,
         total,

@@ -32,7 +32,7 @@ impl Meta {
     }
 
     pub(super) fn min_protocol(&self) -> MinProtocol {
-        MinProtocol::V4
+        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(MinProtocol::V4, MinProtocol::max)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

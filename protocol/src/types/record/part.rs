@@ -13,20 +13,42 @@
 //! ```
 
 use super::expiry::DAY_MS;
+use super::number::{Number, Precision};
 use crate::causality::{Dot, Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The counter of the op that began this part's *run*. The origin begins a new run after its part was removed.
     pub run: u64,
-    /// The sum of what the origin added in this run. A [score](crate::types::view::ScoreChange) keeps other numbers in this
-    /// field and in `base`.
-    pub total: i128,
+    /// The sum of what the origin added in this run. It is decimal once the origin has made or continued a float
+    /// increment. A [score](crate::types::view::ScoreChange) keeps the bits of other numbers in this field and in `base`.
+    pub total: Number,
     /// The base that the run's first op wrote, with that op's clock reading. An op writes one sibling for a key, so the
-    /// part carries the base. It counts until a reset undoes any of the run.
-    pub base: Option<(Hlc, i64)>,
+    /// part carries the base. It counts until a reset undoes any of the run. It is decimal if `total` is.
+    pub base: Option<(Hlc, Number)>,
     /// The string that was the base when the part was written. HTTP shows the two as one value.
     pub continues: Option<Dot>,
+    /// Whether the op that wrote the part had a float increment. `total` is decimal then.
+    pub is_float: bool,
+}
+
+impl Part {
+    /// Returns the part with which the op with this counter begins a run, before it adds.
+    pub fn empty(run: u64) -> Self {
+        Self { run, total: Number::ZERO, base: None, continues: None, is_float: false }
+    }
+
+    /// Returns the part after an op that adds `amount`.
+    pub fn plus(self, amount: Number) -> Self {
+        let total = self.total + amount;
+        Self { total, is_float: amount.precision() == Precision::Decimal, ..self }.widened(total.precision())
+    }
+
+    /// Returns the same part with at least this precision.
+    pub(crate) fn widened(self, precision: Precision) -> Self {
+        let base = self.base.map(|(hlc, base)| (hlc, base.widened(precision)));
+        Self { total: self.total.widened(precision), base, ..self }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +57,7 @@ pub struct Reset {
     pub part: Dot,
     /// See [`Part::run`].
     pub run: u64,
-    pub total: i128,
+    pub total: Number,
     /// When the part was replaced.
     pub at: WallMs,
 }
@@ -53,16 +75,4 @@ impl Reset {
     pub(crate) fn kept_until(&self) -> WallMs {
         self.at.plus(Self::TTL_MS)
     }
-}
-
-/// Parses a whole number in its shortest form, as Redis does: without blanks, a plus sign or leading zeros.
-pub fn whole_number(bytes: &[u8]) -> Option<i64> {
-    let (sign, digits) = match bytes {
-        [b'0'] | [b'1'..=b'9', ..] => (1, bytes),
-        [b'-', b'1'..=b'9', ..] => (-1, &bytes[1..]),
-        _ => return None,
-    };
-    digits.iter().try_fold(0_i64, |number, digit| {
-        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
-    })
 }

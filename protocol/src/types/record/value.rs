@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::data_type::{CollectionType, DataType, MinProtocol};
 use super::legacy::LegacyValue;
-use super::part::{Part, whole_number};
+use super::number::{Number, Precision};
+use super::part::Part;
 use super::score::Score;
 use super::string::ByteString;
 
@@ -56,8 +57,14 @@ impl Value {
         if let Self::Part(part) = self { Some(part) } else { None }
     }
 
-    pub(crate) fn whole_number(&self) -> Option<i64> {
-        whole_number(self.string()?.as_bytes())
+    /// Returns the number of a string that can be the base of parts with this precision.
+    pub(crate) fn base(&self, precision: Precision) -> Option<Number> {
+        precision.parse_base(self.string()?.as_bytes())
+    }
+
+    /// Whether the value is a part that a float increment wrote.
+    pub(crate) fn is_float_part(&self) -> bool {
+        self.part().is_some_and(|part| part.is_float)
     }
 
     /// Whether the value is what an origin added, in any form.
@@ -94,7 +101,7 @@ impl Value {
         match self {
             Self::String(ByteString::Text(_)) | Self::NotLoaded => MinProtocol::V1,
             Self::String(ByteString::Binary(_)) => MinProtocol::V3,
-            Self::Part(_) => MinProtocol::V4,
+            Self::Part(part) => part.total.min_protocol(),
             Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Score(_) | Self::Tombstone => MinProtocol::V4,
             Self::Legacy(legacy) => legacy.min_protocol(),
         }
@@ -108,7 +115,12 @@ impl Value {
             Self::Part(part) => {
                 let base = part.base.map(|(hlc, number)| format!("{} {number}", hlc.0)).unwrap_or_default();
                 let continues = part.continues.map(|dot| dot.to_string()).unwrap_or_default();
-                format!("part {} {} {base} {continues}", part.run, part.total)
+                let form = match part.total {
+                    Number::Whole(_) => "part",
+                    Number::Decimal(_) if part.is_float => "float",
+                    Number::Decimal(_) => "decimal",
+                };
+                format!("{form} {} {} {base} {continues}", part.run, part.total)
             }
             Self::Head(kind) => format!("head {}", *kind as u8),
             Self::Renewal(_) => format!("renewal {}", self.collection_type().map_or(0, |kind| kind as u8)),

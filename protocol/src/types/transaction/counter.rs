@@ -1,41 +1,95 @@
 //! Increments of counters, and of the fields of hashes.
 
 use super::draft::{Edit, Item};
-use super::elements::NewElement;
+use super::elements::{ElementSlot, NewElement};
 use super::keyspace::Keyspace;
-use super::limits::Result;
-use crate::types::record::{CollectionType, whole_number};
+use super::limits::{Limit, Result};
+use crate::types::record::{CollectionType, MinProtocol, Number, Precision, whole_number};
 use crate::types::view::ShownValue;
 use crate::types::write::{ElementEdit, ExpiryChange, Restart};
 
+#[derive(Clone, Copy)]
+struct Increment {
+    amount: Number,
+    /// The value afterwards.
+    sum: Number,
+}
+
+impl Increment {
+    fn whole(before: i128, amount: i128) -> Self {
+        Self { amount: Number::Whole(amount), sum: Number::Whole(before + amount) }
+    }
+}
+
 impl Keyspace<'_> {
-    /// Adds to `old`, which is nothing, a counter, or a string that is a [whole number](whole_number).
+    /// Adds to `old`, which is nothing, a counter, or reads as a [whole number](whole_number).
     pub fn add(&mut self, key: &str, old: Option<Item>, amount: i128) -> Result<()> {
-        let restart = || Restart::on(old.as_ref().map(|old| old.value.bytes()).as_deref(), amount);
-        let edit = match self.edit_of(key) {
-            Edit::Nothing => Edit::Add(amount),
-            Edit::Add(earlier) => Edit::Add(earlier + amount),
-            Edit::Restart(earlier) => Edit::Restart(earlier.plus(amount)),
-            Edit::Set | Edit::Write | Edit::Elements(_) => Edit::Restart(restart()),
+        let before = match old.as_ref().map(|old| &old.value) {
+            None => 0,
+            Some(ShownValue::Counter(sum)) => *sum,
+            Some(other) => whole_number(&other.bytes()).unwrap_or(0).into(),
         };
-        let sum = match old.as_ref().map(|old| &old.value) {
-            Some(ShownValue::Counter(sum)) => sum + amount,
-            _ => restart().sum(),
-        };
-        self.draft(key, Some(Item { value: ShownValue::Counter(sum), expiry: ExpiryChange::kept(old.as_ref()) }), edit)
+        self.increment_key(key, old.as_ref(), Increment::whole(before, amount))
     }
 
     /// Adds to a field of a hash, which must be missing or a [whole number](whole_number).
     pub fn add_to_field(&mut self, key: &str, name: &[u8], amount: i128) -> Result<()> {
         let field = self.find_element(key, CollectionType::Hash, name)?;
-        let old = field.value.as_deref();
+        let before = field.value.as_deref().and_then(whole_number).unwrap_or(0);
+        self.increment_field(field, Increment::whole(before.into(), amount))
+    }
+
+    /// Adds to `old` as much as makes it the float `sum`. Writes `sum` as a string if no part can hold the difference.
+    pub fn raise_float(&mut self, key: &str, old: Option<&Item>, sum: &[u8]) -> Result<()> {
+        self.check(Limit::ValueBytes, sum.len())?;
+        match self.float_increment(old.map(|old| old.value.bytes()).as_deref(), sum) {
+            Some(increment) => self.increment_key(key, old, increment),
+            None => self.update(key, old, sum),
+        }
+    }
+
+    /// Like [`raise_float`](Self::raise_float), for a field of a hash.
+    pub fn raise_float_field(&mut self, key: &str, name: &[u8], sum: &[u8]) -> Result<()> {
+        self.check(Limit::ValueBytes, sum.len())?;
+        let field = self.find_element(key, CollectionType::Hash, name)?;
+        match self.float_increment(field.value.as_deref(), sum) {
+            Some(increment) => self.increment_field(field, increment),
+            None => self.change_element(field, NewElement::written(Some(sum), None)),
+        }
+    }
+
+    /// Returns `None` if a peer can't read decimal parts, or if either number is beyond the range of a base.
+    fn float_increment(&self, old: Option<&[u8]>, sum: &[u8]) -> Option<Increment> {
+        if self.op.writable < MinProtocol::V5 {
+            return None;
+        }
+        let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;
+        let sum = Precision::Decimal.parse_base(sum)?;
+        Some(Increment { amount: sum - before, sum })
+    }
+
+    fn increment_key(&mut self, key: &str, old: Option<&Item>, Increment { amount, sum }: Increment) -> Result<()> {
+        let edit = match self.edit_of(key) {
+            Edit::Nothing => Edit::Add(amount),
+            Edit::Add(earlier) => Edit::Add(*earlier + amount),
+            Edit::Restart(earlier) => Edit::Restart(earlier.plus(amount)),
+            Edit::Set | Edit::Write | Edit::Elements(_) => {
+                Edit::Restart(Restart::on(old.map(|old| old.value.bytes()).as_deref(), amount))
+            }
+        };
+        self.draft(key, Some(Item { value: sum.into(), expiry: ExpiryChange::kept(old) }), edit)
+    }
+
+    fn increment_field(&mut self, field: ElementSlot<'_>, Increment { amount, sum }: Increment) -> Result<()> {
         let edit = match field.edit {
             None => ElementEdit::Add(amount),
             Some(ElementEdit::Add(earlier)) => ElementEdit::Add(earlier + amount),
             Some(ElementEdit::Restart(earlier)) => ElementEdit::Restart(earlier.plus(amount)),
-            Some(ElementEdit::Write) => ElementEdit::Restart(Restart::on(old, amount)),
+            Some(_) => ElementEdit::Restart(Restart::on(field.value.as_deref(), amount)),
         };
-        let sum = i128::from(old.and_then(whole_number).unwrap_or(0)) + amount;
         self.change_element(field, NewElement { value: Some(sum.to_string().as_bytes().into()), edit, cause: None })
     }
 }
+
+#[cfg(test)]
+mod tests;

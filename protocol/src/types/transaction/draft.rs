@@ -1,7 +1,7 @@
 //! A key as the commands of a transaction see it.
 
 use super::collection_draft::CollectionDraft;
-use crate::types::record::DataType;
+use crate::types::record::{DataType, Number};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ExpiryChange, Restart};
 
@@ -55,7 +55,7 @@ pub(super) struct Draft {
 /// What commands did to a key, besides changing its expiry.
 pub(super) enum Edit {
     Nothing,
-    Add(i128),
+    Add(Number),
     Restart(Restart),
     /// A write of a string, which may turn out to be a renewal.
     Set,

@@ -6,7 +6,7 @@ use super::limits::Result;
 use crate::types::record::CollectionType::SortedSet;
 use crate::types::record::Score;
 use crate::types::view::ScoreChange;
-use crate::types::write::{ElementEdit, Restart};
+use crate::types::write::ElementEdit;
 
 /// An increment from or to a greater score writes the whole score, because its part could overflow.
 const MAX_ADDED: f64 = 1e300;
@@ -26,17 +26,15 @@ impl Keyspace<'_> {
         let slot = self.find_element(key, SortedSet, member)?;
         let old = slot.value.as_deref().and_then(Score::from_bytes);
         let from = old.unwrap_or(Score::ZERO);
-        let raised = |total: i128| ScoreChange::of_total(total).plus(ScoreChange::between(from, sum)).to_total();
+        let raised = |earlier: ScoreChange| earlier.plus(ScoreChange::between(from, sum));
         let edit = match slot.edit {
             _ if from.get().abs().max(sum.get().abs()) > MAX_ADDED => ElementEdit::Write,
-            None => ElementEdit::Add(raised(0)),
-            Some(ElementEdit::Add(earlier)) => ElementEdit::Add(raised(earlier)),
-            Some(ElementEdit::Restart(earlier)) => {
-                ElementEdit::Restart(Restart { amount: raised(earlier.amount), ..earlier })
+            None => ElementEdit::AddScore(raised(ScoreChange::default())),
+            Some(ElementEdit::AddScore(earlier)) => ElementEdit::AddScore(raised(earlier)),
+            Some(ElementEdit::RestartScore { base, change }) => {
+                ElementEdit::RestartScore { base, change: raised(change) }
             }
-            Some(ElementEdit::Write) => {
-                ElementEdit::Restart(Restart { base: old.map(ScoreChange::base), amount: raised(0) })
-            }
+            Some(_) => ElementEdit::RestartScore { base: old, change: raised(ScoreChange::default()) },
         };
         self.change_element(slot, NewElement { value: Some(sum.to_bytes().into()), edit, cause: None })
     }

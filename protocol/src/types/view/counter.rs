@@ -2,9 +2,10 @@
 
 use super::legacy::forms as legacy;
 use super::life::Life;
-use super::number;
+use super::number::{self, precision_of};
 use super::shown::{KeyValue, Port, ShownValue};
-use crate::types::record::{DataType, Sibling, Siblings, Value};
+use crate::causality::Dot;
+use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value};
 
 /// Iterates over the parts that continue a string.
 fn continuing<'a>(key: &'a Siblings, string: &Sibling) -> impl Iterator<Item = &'a Sibling> {
@@ -17,9 +18,9 @@ pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
 }
 
 /// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
-fn base_of(key: &Siblings, port: Port) -> Option<&Sibling> {
+fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling> {
     key.iter().find_map(|sibling| sibling.value.part())?;
-    let numbers = key.iter().filter(|sibling| sibling.value.whole_number().is_some());
+    let numbers = key.iter().filter(|sibling| sibling.value.base(precision).is_some());
     let counts = |number: &&Sibling| (port == Port::Redis && !number.meta().is_apart) || is_continued(key, number);
     numbers.filter(counts).max_by_key(|number| number.age())
 }
@@ -33,19 +34,38 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     }
 }
 
+/// Returns what a sibling says as a head of the counter that has this continued string. Legacy parts say nothing.
+fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
+    match sibling.value {
+        Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
+        _ if Some(sibling.dot) == continued => Some(life_of_continued(key, sibling)),
+        _ => None,
+    }
+}
+
+/// Parts of earlier lives don't count: they are garbage, whose removal must not change which string is the base.
+fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
+    match Life::last(key.iter().filter_map(|sibling| life_of_member(key, sibling, continued))) {
+        Some(last) => precision_of(key.parts().filter(|part| Life::of_head(part).since >= last.since)),
+        None => Precision::Whole,
+    }
+}
+
 /// Returns the counter of a key; and its legacy parts as a second one if there is a base, to which they are never added.
 pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
     if key.parts().next().is_none() {
         return [None, None];
     }
-    let base = base_of(key, port);
-    let continued = base_of(key, Port::Http).map(|base| base.dot);
+    let precision = precision_of(key.iter());
+    let continued = base_of(key, Port::Http, precision).map(|base| base.dot);
+    let base = match precision {
+        Precision::Whole => base_of(key, port, precision),
+        Precision::Decimal => base_of(key, port, precision_of_last_life(key, continued)),
+    };
     let has_base = base.is_some() || key.iter().any(|sibling| number::carried_base(key, sibling).is_some());
     let life_of = |sibling: &Sibling| match sibling.value {
-        Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
         Value::Legacy(_) if !has_base => legacy::life_of_part(sibling),
-        _ if Some(sibling.dot) == continued => Some(life_of_continued(key, sibling)),
-        _ => None,
+        _ => life_of_member(key, sibling, continued),
     };
     let unknown_base = base.filter(|base| Some(base.dot) != continued);
     let second = if has_base { counter(key, legacy::life_of_part, None) } else { None };
@@ -67,11 +87,12 @@ fn counter<'a>(
             members.push(sibling);
         }
     }
-    if !members.iter().any(|member| member.value.is_part()) {
-        return None;
-    }
-    let sum = number::sum(key, members.iter().copied(), None);
-    KeyValue::new(Some(ShownValue::Counter(sum)), members, joined.unwrap_or(own))
+    let newest_part = members.iter().filter(|member| member.value.is_part()).max_by_key(|part| part.age())?;
+    let shown = match number::sum(key, members.iter().copied(), None) {
+        Number::Decimal(sum) if sum.has_fraction() || newest_part.value.is_float_part() => ShownValue::Float(sum),
+        whole => ShownValue::Counter(whole.truncated()),
+    };
+    KeyValue::new(Some(shown), members, joined.unwrap_or(own))
 }
 
 /// A base that no add knew joins the last life of the parts as a whole, or not at all. So both ports agree on which parts are

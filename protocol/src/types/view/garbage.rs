@@ -5,6 +5,7 @@
 
 use super::legacy::clearing::Clearing;
 use super::legacy::{forms as legacy, old_keys};
+use super::number::precision_of;
 use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
@@ -150,7 +151,7 @@ impl<'a> GarbageSchedule<'a> {
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
             // Without the newest plain number, an older one would become the base of the counter.
-            if is_newest || (has_plain_number(value) && has_plain_number(older)) {
+            if is_newest || (self.has_plain_number(value) && self.has_plain_number(older)) {
                 at = at.max(self.due(older));
             }
         }
@@ -180,6 +181,11 @@ impl<'a> GarbageSchedule<'a> {
             }
         }
         due
+    }
+
+    fn has_plain_number(&self, value: &KeyValue<'_>) -> bool {
+        let precision = precision_of(self.key.iter());
+        value.members.iter().any(|member| member.value.base(precision).is_some())
     }
 
     fn is_string_of_its_own(&self, sibling: &Sibling) -> bool {
@@ -240,8 +246,4 @@ impl<'a> GarbageSchedule<'a> {
             self.add(needed.max().unwrap_or(tombstone.meta().written), Garbage::Sibling(tombstone.dot));
         }
     }
-}
-
-fn has_plain_number(value: &KeyValue<'_>) -> bool {
-    value.members.iter().any(|member| member.value.whole_number().is_some())
 }

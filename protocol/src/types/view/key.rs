@@ -7,7 +7,7 @@ use super::legacy::old_keys;
 use super::shown::{KeyValue, Port, ShownValue};
 use super::{heads, values};
 use crate::causality::WallMs;
-use crate::types::record::{Horizon, KeyStates, Removal, Sibling, Siblings, Unreadable};
+use crate::types::record::{Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, Unreadable};
 
 /// What totals and indexes need to know about a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,9 +36,9 @@ impl Siblings {
     }
 
     /// Returns the sum that HTTP shows, if the key has a counter.
-    pub(crate) fn sum(&self, now: WallMs) -> Option<i128> {
+    pub(crate) fn sum(&self, now: WallMs) -> Option<Number> {
         self.parts().next()?;
-        values::on_http(self, now).find(KeyValue::is_counter)?.number()
+        values::on_http(self, now).find(KeyValue::is_counter)?.number(Precision::Decimal)
     }
 
     /// Returns the sibling of a key that holds one value and nothing else, as most keys do.

@@ -24,6 +24,8 @@ impl KeyEvent {
     const SET: Self = Self { class: b'$', name: "set" };
     const INCRBY: Self = Self { class: b'$', name: "incrby" };
     const HINCRBY: Self = Self { class: b'h', name: "hincrby" };
+    const INCRBYFLOAT: Self = Self { class: b'$', name: "incrbyfloat" };
+    const HINCRBYFLOAT: Self = Self { class: b'h', name: "hincrbyfloat" };
 
     /// Returns the events for written and for removed elements.
     fn of_elements(kind: CollectionType) -> [Self; 2] {
@@ -99,6 +101,8 @@ impl KeyTransition<'_> {
         let is_shown = after.members.contains(&self.dot);
         if is_shown && self.entry.value.as_ref().is_some_and(Value::is_string) {
             events.push(KeyEvent::SET);
+        } else if is_shown && self.entry.value.as_ref().is_some_and(Value::is_float_part) {
+            events.push(KeyEvent::INCRBYFLOAT);
         } else if is_shown && self.entry.is_add() {
             events.push(KeyEvent::INCRBY);
         } else if !self.entry.is_touch() {
@@ -129,6 +133,7 @@ impl KeyTransition<'_> {
             (None, Some(before)) if before.newest == after.newest => Vec::new(),
             (None, _) => vec![KeyEvent::SET],
             (Some(_), Some(before)) if before.combined == after.combined => Vec::new(),
+            (Some(ShownValue::Float(_)), _) => vec![KeyEvent::INCRBYFLOAT],
             (Some(_), _) => vec![KeyEvent::INCRBY],
         }
     }
@@ -152,8 +157,9 @@ impl KeyTransition<'_> {
             None => Some(Ordering::Greater),
             Some(old) => new.count.zip(old.count).map(|(new, old)| new.cmp(&old)),
         };
-        let ElementEffects { increments, assigns, adds, deletes, deletes_many } =
+        let ElementEffects { increments_whole, increments_float, assigns, adds, deletes, deletes_many } =
             ElementEffects::of(self.entry, new.kind, is_shown);
+        let increments = increments_whole || increments_float;
         let writes_whole = is_shown && matches!(self.entry.value, Some(Value::Legacy(_)));
         let has_removed = growth == Some(Ordering::Less)
             || deletes_many
@@ -165,7 +171,8 @@ impl KeyTransition<'_> {
         let [written, removed] = KeyEvent::of_elements(new.kind);
         let mut events = Vec::from_iter((old.is_some() && has_removed).then_some(removed));
         events.extend(has_written.then_some(written));
-        events.extend(increments.then_some(KeyEvent::HINCRBY));
+        events.extend(increments_whole.then_some(KeyEvent::HINCRBY));
+        events.extend(increments_float.then_some(KeyEvent::HINCRBYFLOAT));
         events
     }
 }
@@ -173,7 +180,8 @@ impl KeyTransition<'_> {
 /// What an entry does to the elements of one type.
 #[derive(Default)]
 struct ElementEffects {
-    increments: bool,
+    increments_whole: bool,
+    increments_float: bool,
     assigns: bool,
     adds: bool,
     deletes: bool,
@@ -185,9 +193,10 @@ impl ElementEffects {
     fn of(entry: &Entry, kind: CollectionType, is_shown: bool) -> Self {
         let mut effects = Self::default();
         for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
-            match element.value {
+            match &element.value {
                 Some(Value::Legacy(_)) => effects.deletes_many = true,
-                Some(Value::Part(_)) => effects.increments = is_shown,
+                Some(Value::Part(part)) if part.is_float => effects.increments_float = is_shown,
+                Some(Value::Part(_)) => effects.increments_whole = is_shown,
                 Some(Value::String(_)) => effects.assigns = is_shown,
                 Some(Value::Member) => effects.adds = is_shown,
                 None | Some(Value::Tombstone) => effects.deletes = is_shown,

@@ -31,6 +31,7 @@ pub use garbage::DueGarbage;
 pub use key::KeySummary;
 pub use key_count::{KeyCount, KeyCounts, ShownSpan};
 pub use key_event::{KeyEvent, KeyTransition, ShownKey};
+pub(super) use number::precision_of;
 pub(super) use scores::ScoreChange;
 pub use scores::score_index_changes;
 pub use shown::ShownValue;

@@ -1,23 +1,41 @@
 //! The sum of a counter or a field: its parts, less what resets undid, on top of a *base*. The base is the newest number
 //! that was written as a string.
+//!
+//! The parts decide which strings are numbers:
+//!
+//! ```text
+//! siblings, the newest last                         shown
+//! a1: "10", b1: whole part 1                        11
+//! a1: "10.5", b1: whole part 1                      1, as beside any other text
+//! a1: "10.5", b1: whole part 1, c1: decimal 0.25    11.75
+//! ```
 
 use std::sync::Arc;
 
 use super::legacy::forms::old_part;
 use crate::causality::{Dot, Hlc};
-use crate::types::record::{ByteString, Part, Sibling, Siblings};
+use crate::types::record::{ByteString, Number, Part, Precision, Sibling, Siblings};
 
-/// A written number. The greatest is the newest, so the order of the fields matters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 pub(super) struct WrittenNumber {
     pub(super) hlc: Hlc,
     /// `None` if no sibling holds the number.
     pub(super) dot: Option<Dot>,
-    pub(super) number: i64,
+    pub(super) number: Number,
+}
+
+pub(super) fn newer(one: Option<WrittenNumber>, other: Option<WrittenNumber>) -> Option<WrittenNumber> {
+    one.into_iter().chain(other).max_by_key(|written| (written.hlc, written.dot))
+}
+
+/// Returns the greatest precision of the parts among some siblings.
+pub(crate) fn precision_of<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> Precision {
+    let parts = siblings.filter_map(|sibling| sibling.value.part());
+    parts.map(|part| part.total.precision()).fold(Precision::Whole, Precision::max)
 }
 
 /// Returns the total of a part's run that resets have undone, if any has. The reset that saw most counts.
-pub(super) fn undone(record: &Siblings, dot: Dot, part: &Part) -> Option<i128> {
+pub(super) fn undone(record: &Siblings, dot: Dot, part: &Part) -> Option<Number> {
     let resets = record.resets().filter(|reset| reset.concerns(dot, part));
     Some(resets.max_by_key(|reset| reset.part.counter)?.total)
 }
@@ -33,21 +51,22 @@ pub(super) fn carried_base(record: &Siblings, sibling: &Sibling) -> Option<Writt
 /// Returns the sum of the parts among `members`, on top of the newest base among them and `base`.
 pub(super) fn sum<'a>(
     record: &Siblings,
-    members: impl Iterator<Item = &'a Sibling>,
+    members: impl Iterator<Item = &'a Sibling> + Clone,
     mut base: Option<WrittenNumber>,
-) -> i128 {
-    let mut sum = 0_i128;
+) -> Number {
+    let precision = precision_of(members.clone());
+    let mut sum = Number::ZERO;
     for member in members {
         if let Some(part) = member.value.part() {
-            sum = sum.wrapping_add(part.total).wrapping_sub(undone(record, member.dot, part).unwrap_or(0));
-            base = base.max(carried_base(record, member));
-        } else if let Some(number) = member.value.whole_number() {
-            base = base.max(Some(WrittenNumber { hlc: member.hlc, dot: Some(member.dot), number }));
+            sum = sum + part.total - undone(record, member.dot, part).unwrap_or(Number::ZERO);
+            base = newer(base, carried_base(record, member));
+        } else if let Some(number) = member.value.base(precision) {
+            base = newer(base, Some(WrittenNumber { hlc: member.hlc, dot: Some(member.dot), number }));
         } else if let Some(total) = old_part(&member.value) {
-            sum = sum.wrapping_add(total);
+            sum = sum + Number::Whole(total);
         }
     }
-    sum.wrapping_add(base.map_or(0, |base| base.number.into()))
+    sum + base.map_or(Number::ZERO, |base| base.number)
 }
 
 /// Returns the value of an element that is not in a sorted set, from its shown siblings: the newest, with all increments if
@@ -59,7 +78,7 @@ pub(super) fn element_value<'a>(
 ) -> Option<Arc<[u8]>> {
     let newest = &shown.clone().max_by_key(|sibling| sibling.age())?.value;
     let has_parts = shown.clone().any(|sibling| sibling.value.is_part());
-    if has_parts && (newest.is_part() || newest.whole_number().is_some()) {
+    if has_parts && (newest.is_part() || newest.base(precision_of(shown.clone())).is_some()) {
         return Some(sum(record, shown, base).to_string().as_bytes().into());
     }
     Some(newest.string().cloned().map(ByteString::into_bytes).unwrap_or_default())

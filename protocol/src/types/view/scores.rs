@@ -10,9 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use super::number::{WrittenNumber, carried_base, undone};
+use super::number::{WrittenNumber, carried_base, newer, undone};
 use crate::types::record::CollectionType::SortedSet;
-use crate::types::record::{Meta, Name, Score, Sibling, Siblings, Value};
+use crate::types::record::{Meta, Name, Number, Part, Score, Sibling, Siblings, Value};
 
 /// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
 /// terms don't overlap, and the least comes first.
@@ -42,6 +42,14 @@ pub(crate) struct ScoreChange {
     low: f64,
 }
 
+impl PartialEq for ScoreChange {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_total() == other.to_total()
+    }
+}
+
+impl Eq for ScoreChange {}
+
 impl ScoreChange {
     pub(crate) fn between(old: Score, new: Score) -> Self {
         Self { high: new.get(), low: -old.get() }
@@ -56,6 +64,10 @@ impl ScoreChange {
         Self { high, low: sum.rounded() }
     }
 
+    pub(crate) fn added_to(self, part: Part) -> Part {
+        Part { total: Self::of_total(part.total).plus(self).to_total(), ..part }
+    }
+
     fn negated(self) -> Self {
         Self { high: -self.high, low: -self.low }
     }
@@ -66,17 +78,18 @@ impl ScoreChange {
     }
 
     /// Reads the total of a part or of a reset. Their format has no tag for scores: only the address of the record tells.
-    pub(crate) fn of_total(total: i128) -> Self {
-        Self { high: f64::from_bits((total >> 64) as u64), low: f64::from_bits(total as u64) }
+    pub(crate) fn of_total(total: Number) -> Self {
+        let bits = total.truncated();
+        Self { high: f64::from_bits((bits >> 64) as u64), low: f64::from_bits(bits as u64) }
     }
 
-    pub(crate) fn to_total(self) -> i128 {
-        (u128::from(self.high.to_bits()) << 64 | u128::from(self.low.to_bits())).cast_signed()
+    pub(crate) fn to_total(self) -> Number {
+        Number::Whole((u128::from(self.high.to_bits()) << 64 | u128::from(self.low.to_bits())).cast_signed())
     }
 
     /// Returns a score as the base of a part.
-    pub(crate) fn base(score: Score) -> i64 {
-        score.get().to_bits().cast_signed()
+    pub(crate) fn base(score: Score) -> Number {
+        score.get().to_bits().cast_signed().into()
     }
 }
 
@@ -96,16 +109,16 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     for sibling in counted {
         if let Value::Score(score) = sibling.value {
             let number = ScoreChange::base(score);
-            newest = newest.max(Some(WrittenNumber { hlc: sibling.hlc, dot: Some(sibling.dot), number }));
+            newest = newer(newest, Some(WrittenNumber { hlc: sibling.hlc, dot: Some(sibling.dot), number }));
         } else if let Some(part) = sibling.value.part() {
             ScoreChange::of_total(part.total).add_to(&mut sum);
             if let Some(total) = undone(record, sibling.dot, part) {
                 ScoreChange::of_total(total).negated().add_to(&mut sum);
             }
-            newest = newest.max(carried_base(record, sibling));
+            newest = newer(newest, carried_base(record, sibling));
         }
     }
-    let base = newest.map_or(0.0, |base| f64::from_bits(base.number.cast_unsigned()));
+    let base = newest.map_or(0.0, |base| f64::from_bits(base.number.truncated() as u64));
     sum.add(base);
     // With an infinite base, the sum is NaN.
     Some(Score::new(sum.rounded()).or(Score::new(base)).unwrap_or(Score::ZERO))
@@ -158,7 +171,7 @@ mod tests {
     proptest! {
         #[test]
         fn base_and_part_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
-            let (mut score, mut total) = (base, 0);
+            let (mut score, mut total) = (base, Number::ZERO);
             for amount in amounts {
                 let change = ScoreChange::default().plus(ScoreChange { high: score + amount, low: -score });
                 score += amount;

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use super::collection::Collection;
 use super::life::Life;
 use crate::causality::WallMs;
-use crate::types::record::{ByteString, DataType, Sibling, Value};
+use crate::types::record::{ByteString, DataType, Decimal, Number, Precision, Sibling, Value};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShownValue {
     String(ByteString),
     Counter(i128),
+    /// A counter whose sum has a fraction, or whose newest increment was a float. HTTP clients see it as text.
+    Float(Decimal),
     Collection(Collection),
 }
 
@@ -25,7 +27,7 @@ impl ShownValue {
     pub fn data_type(&self) -> DataType {
         match self {
             Self::String(_) => DataType::String,
-            Self::Counter(_) => DataType::Counter,
+            Self::Counter(_) | Self::Float(_) => DataType::Counter,
             Self::Collection(collection) => DataType::Collection(collection.kind),
         }
     }
@@ -35,6 +37,7 @@ impl ShownValue {
         match self {
             Self::String(string) => Cow::Borrowed(string.as_bytes()),
             Self::Counter(sum) => Cow::Owned(sum.to_string().into_bytes()),
+            Self::Float(sum) => Cow::Owned(sum.to_string().into_bytes()),
             Self::Collection(_) => Cow::default(),
         }
     }
@@ -44,6 +47,7 @@ impl ShownValue {
         match self {
             Self::String(ByteString::Text(text)) => Some(text.clone()),
             Self::Counter(sum) => Some(sum.to_string().into()),
+            Self::Float(sum) => Some(sum.to_string().into()),
             Self::String(ByteString::Binary(_)) | Self::Collection(_) => None,
         }
     }
@@ -53,7 +57,17 @@ impl ShownValue {
         match self {
             Self::String(string) => string.as_bytes().len(),
             Self::Counter(sum) => size_of_val(sum),
+            Self::Float(sum) => size_of_val(sum),
             Self::Collection(collection) => collection.legacy.memory_bytes(),
+        }
+    }
+}
+
+impl From<Number> for ShownValue {
+    fn from(sum: Number) -> Self {
+        match sum {
+            Number::Whole(sum) => Self::Counter(sum),
+            Number::Decimal(sum) => Self::Float(sum),
         }
     }
 }
@@ -90,16 +104,21 @@ impl<'a> KeyValue<'a> {
         self.life.expiry.is_live(now)
     }
 
-    /// Returns the value of a counter, or of a string that is a whole number.
-    pub(crate) fn number(&self) -> Option<i128> {
+    /// Returns the value of a counter, or of a string that can be the base of parts with this precision.
+    pub(crate) fn number(&self, precision: Precision) -> Option<Number> {
         match &self.combined {
-            Some(ShownValue::Counter(sum)) => Some(*sum),
+            Some(ShownValue::Counter(sum)) => Some(Number::Whole(*sum)),
+            Some(ShownValue::Float(sum)) => Some(Number::Decimal(*sum)),
             Some(_) => None,
-            None => self.newest.value.whole_number().map(Into::into),
+            None => self.newest.value.base(precision),
         }
     }
 
     pub(crate) fn is_counter(&self) -> bool {
+        matches!(self.combined, Some(ShownValue::Counter(_) | ShownValue::Float(_)))
+    }
+
+    pub(crate) fn is_whole_counter(&self) -> bool {
         matches!(self.combined, Some(ShownValue::Counter(_)))
     }
 

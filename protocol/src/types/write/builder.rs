@@ -46,7 +46,7 @@ pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
     /// The present record of each of its elements.
     pub(crate) elements: Vec<Siblings>,
-    /// The sum after an add.
+    /// The sum after an add, without a fraction. Only HTTP answers with it, and refuses adds to floats.
     pub(crate) sum: Option<i128>,
 }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    Cause, CollectionType, Expiry, Key, MinProtocol, Name, Siblings, Ttl, Unreadable, Value, whole_number,
+    Cause, CollectionType, Expiry, Key, MinProtocol, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
 };
-use crate::types::view::Collection;
+use crate::types::view::{Collection, ScoreChange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -54,7 +54,8 @@ impl ExpiryChange {
 }
 
 impl Change {
-    /// Returns the oldest protocol that has a form for the change.
+    /// Returns the oldest protocol that has a form for the change. Float increments don't count: a transaction makes them
+    /// only if its op may have them.
     pub fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
@@ -102,7 +103,7 @@ impl From<Option<Value>> for Change {
 /// An addition to a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Add {
-    pub amount: i128,
+    pub amount: Number,
     /// `None` keeps the counter's expiry.
     pub ttl: Option<Ttl>,
     /// Whether the add continues what the Redis port shows, and replaces other values. If not, a live one refuses it.
@@ -120,22 +121,22 @@ impl Add {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restart {
     /// The written number; `None` after a delete.
-    pub base: Option<i64>,
-    pub amount: i128,
+    pub base: Option<Number>,
+    pub amount: Number,
 }
 
 impl Restart {
-    /// Returns the restart that adds to `old`, which must be nothing or a whole number.
-    pub(crate) fn on(old: Option<&[u8]>, amount: i128) -> Self {
-        Self { base: old.and_then(whole_number), amount }
+    /// Returns the restart that adds to `old`, which must be nothing or a base for `amount`.
+    pub(crate) fn on(old: Option<&[u8]>, amount: Number) -> Self {
+        Self { base: old.and_then(|old| amount.precision().parse_base(old)), amount }
     }
 
-    pub(crate) fn plus(self, more: i128) -> Self {
+    pub(crate) fn plus(self, more: Number) -> Self {
         Self { amount: self.amount + more, ..self }
     }
 
-    pub(crate) fn sum(self) -> i128 {
-        self.amount + i128::from(self.base.unwrap_or(0))
+    pub(crate) fn sum(self) -> Number {
+        self.amount + self.base.unwrap_or(Number::ZERO)
     }
 }
 
@@ -167,8 +168,15 @@ pub(crate) struct ElementChange {
 pub(crate) enum ElementEdit {
     /// A write or a removal.
     Write,
-    Add(i128),
+    Add(Number),
     Restart(Restart),
+    /// Like `Add`, for a score.
+    AddScore(ScoreChange),
+    /// Like `Restart`, for a score.
+    RestartScore {
+        base: Option<Score>,
+        change: ScoreChange,
+    },
 }
 
 /// Why a change can't become an entry.

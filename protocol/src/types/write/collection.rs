@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::builder::{EntryBuilder, PreparedEntry};
-use super::change::{ElementChange, ElementChanges, ElementEdit, ExpiryChange};
+use super::change::{ElementChange, ElementChanges, ElementEdit, ExpiryChange, Restart};
 use super::legacy;
 use super::next_op::{NextOp, Replacement};
 use super::removal::remove_collections;
@@ -96,7 +96,12 @@ fn element_entry(
     times: &Arc<Meta>,
 ) -> ElementEntry {
     let (value, Replacement { dots, resets }) = match (change.edit, continued) {
-        (ElementEdit::Add(amount), Some(collection)) => increment(next, collection, &change.stored, amount),
+        (ElementEdit::Add(amount), Some(collection)) => {
+            increment(next, collection, &change.stored, |part| part.plus(amount))
+        }
+        (ElementEdit::AddScore(amount), Some(collection)) => {
+            increment(next, collection, &change.stored, |part| amount.added_to(part))
+        }
         _ => (written_value(next, address.kind(), change), next.replace_all(&change.stored)),
     };
     let over = legacy::old_keys::stamp_over(next, continued, change);
@@ -112,15 +117,14 @@ fn element_entry(
 }
 
 /// An increment replaces this origin's part, and the values that are hidden.
-fn increment(next: NextOp, collection: &Collection, stored: &Siblings, amount: i128) -> (Option<Value>, Replacement) {
-    let own = stored.iter().find(|sibling| next.is_own_part(sibling) && collection.shows(sibling));
-    let part = match own.and_then(|own| own.value.part()) {
-        Some(part) if collection.kind == CollectionType::SortedSet => {
-            let total = ScoreChange::of_total(part.total).plus(ScoreChange::of_total(amount)).to_total();
-            Value::Part(Part { total, ..*part }.into())
-        }
-        _ => next.part(own, amount, None),
-    };
+fn increment(
+    next: NextOp,
+    collection: &Collection,
+    stored: &Siblings,
+    add: impl FnOnce(Part) -> Part,
+) -> (Option<Value>, Replacement) {
+    let own = next.own_part(stored.iter().filter(|sibling| collection.shows(sibling)));
+    let part = Value::Part(add(own).into());
     let is_hidden = |sibling: &Sibling| !collection.shows(sibling) && !sibling.value.is_tombstone();
     (Some(part), next.replace(stored, |sibling| next.is_own_part(sibling) || is_hidden(sibling)))
 }
@@ -129,7 +133,11 @@ fn increment(next: NextOp, collection: &Collection, stored: &Siblings, amount: i
 fn written_value(next: NextOp, kind: CollectionType, change: &ElementChange) -> Option<Value> {
     let bytes = change.value.as_deref()?;
     Some(match (change.edit, kind) {
-        (ElementEdit::Add(amount), _) => next.part(None, amount, None),
+        (ElementEdit::Add(amount), _) => next.restarted_part(Restart { base: None, amount }),
+        (ElementEdit::AddScore(change), _) => next.restarted_part(Restart { base: None, amount: change.to_total() }),
+        (ElementEdit::RestartScore { base, change }, _) => {
+            next.restarted_part(Restart { base: base.map(ScoreChange::base), amount: change.to_total() })
+        }
         (ElementEdit::Restart(restart), _) => next.restarted_part(restart),
         (ElementEdit::Write, CollectionType::Hash | CollectionType::List) => Value::from_bytes(bytes),
         (ElementEdit::Write, CollectionType::Set) => Value::Member,

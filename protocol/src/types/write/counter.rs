@@ -4,16 +4,16 @@ use super::builder::{EntryBuilder, PreparedEntry};
 use super::change::{Add, ChangeError, ExpiryChange, Restart};
 use super::next_op::Replacement;
 use super::removal::remove_collections;
-use crate::types::record::{Expiry, Meta, Unreadable};
+use crate::types::record::{Expiry, Meta, Part, Unreadable, Value};
 use crate::types::view::KeyValue;
 
 /// Returns the number that an add continues; `None` if it begins the key anew.
 fn continued<'a>(entry: &EntryBuilder<'a>, add: Add) -> Result<Option<KeyValue<'a>>, ChangeError> {
     if add.replaces_others {
-        return Ok(entry.value_on_redis()?.filter(|value| value.number().is_some()));
+        return Ok(entry.value_on_redis()?.filter(|value| value.number(add.amount.precision()).is_some()));
     }
     let mut values = entry.values_on_http()?;
-    if values.len() > 1 || !values.iter().all(KeyValue::is_counter) {
+    if values.len() > 1 || !values.iter().all(KeyValue::is_whole_counter) {
         return Err(ChangeError::NotACounter(entry.key.clone()));
     }
     Ok(values.pop())
@@ -29,7 +29,7 @@ pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry
     };
     remove_collections(&mut entry, None)?;
     let members = value.members.iter().copied();
-    let own = members.clone().find(|member| next.is_own_part(member));
+    let part = next.own_part(members.clone()).plus(amount);
     let strings = members.filter(|member| member.value.is_string());
     let base = strings.max_by_key(|string| string.age()).map(|string| string.dot);
     let Replacement { dots, resets } = next.replace(entry.siblings, |sibling| {
@@ -38,8 +38,8 @@ pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry
     });
     let meta = Meta { resets, ..entry.times_after(&value) };
     let expiry = entry.expiry_after(&value, ttl);
-    let mut prepared = entry.finish(next.part(own, amount, base), expiry, dots, meta.shared());
-    prepared.sum = value.number().map(|sum| sum.wrapping_add(amount));
+    let mut prepared = entry.finish(Value::Part(Part { continues: base, ..part }.into()), expiry, dots, meta.shared());
+    prepared.sum = value.number(amount.precision()).map(|sum| (sum + amount).truncated());
     if ttl.is_some() {
         prepared.touch(value.members);
     }
@@ -58,5 +58,5 @@ pub(super) fn restart(
     let Replacement { dots, resets } = next.replace_all(entry.siblings);
     let meta = Meta { since: next.now, written: next.now, resets, ..Meta::default() };
     let prepared = entry.finish(next.restarted_part(restart), next.expiry_of(expiry), dots, meta.shared());
-    Ok(PreparedEntry { sum: Some(restart.sum()), ..prepared })
+    Ok(PreparedEntry { sum: Some(restart.sum().truncated()), ..prepared })
 }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use super::change::{ExpiryChange, Restart};
 use crate::causality::{Dot, Hlc, Origin, WallMs};
 use crate::types::record::{Entry, Expiry, Key, Part, Reset, Sibling, Siblings, Ttl, Value};
+use crate::types::view::precision_of;
 
 /// The siblings that an entry replaces, and the resets that its own sibling must have.
 #[derive(Default)]
@@ -49,18 +50,16 @@ impl NextOp {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
 
-    /// Returns this origin's part after an add. `previous` is its present one, if that is shown.
-    pub(crate) fn part(self, previous: Option<&Sibling>, amount: i128, continues: Option<Dot>) -> Value {
-        let part = match previous.and_then(|sibling| sibling.value.part()) {
-            Some(part) => Part { total: part.total.wrapping_add(amount), continues, ..*part },
-            None => Part { run: self.counter, total: amount, base: None, continues },
-        };
-        Value::Part(part.into())
+    /// Returns the part to which this origin adds: its own among the shown siblings, or else a new one. The part gets the
+    /// precision of the others, so that their base stays a number if a concurrent removal takes them.
+    pub(crate) fn own_part<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> Part {
+        let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.part());
+        own.cloned().unwrap_or(Part::empty(self.counter)).widened(precision_of(shown))
     }
 
     pub(crate) fn restarted_part(self, Restart { base, amount }: Restart) -> Value {
         let base = base.map(|number| (self.hlc, number));
-        Value::Part(Part { run: self.counter, total: amount, base, continues: None }.into())
+        Value::Part(Part { base, ..Part::empty(self.counter) }.plus(amount).into())
     }
 
     /// An incarnation never takes over the part of an earlier one: a copy of the disk could do the same, and the part

@@ -87,7 +87,9 @@ impl<'a> EntryView<'a> {
     }
 
     fn of_sum(key: &'a str, sum: EntrySum) -> Self {
-        let mut view = Self { counter: true, ..Self::new(key, Encoding::Text.encode(&ShownValue::Counter(sum.sum))) };
+        let shown = ShownValue::from(sum.sum);
+        let counter = matches!(shown, ShownValue::Counter(_));
+        let mut view = Self { counter, ..Self::new(key, Encoding::Text.encode(&shown)) };
         view.replace(sum.previous.iter().flatten());
         view
     }

@@ -43,7 +43,7 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
         1 => (Some("v".repeat(Value::LARGE_BYTES).into()), None),
         2 => (Some(Value::Legacy(LegacyValue::Part(1))), None),
         3 => (Some(Value::Legacy(LegacyValue::Map(map.into()))), None),
-        4 => (Some(Value::Part(Part { run: 1, total: 1, base: None, continues: None }.into())), meta),
+        4 => (Some(Value::Part(Part::empty(1).plus(1.into()).into())), meta),
         5 => (Some(Value::Head(CollectionType::Hash)), meta),
         _ => (None, None),
     };

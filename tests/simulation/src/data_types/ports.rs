@@ -102,7 +102,7 @@ pub(super) fn read(records: &dyn KeyStates, key: &str, now: Millis) -> PortReadi
     let mut http = Vec::new();
     for sibling in records.siblings(key).expect(READABLE).show(WallMs(now)).iter() {
         let datum = match &sibling.value {
-            ShownValue::String(_) => Datum::Plain(string(&sibling.value)),
+            ShownValue::String(_) | ShownValue::Float(_) => Datum::Plain(string(&sibling.value)),
             ShownValue::Counter(sum) => Datum::Counter(*sum as i64),
             ShownValue::Collection(it) if it.is_empty(key, records).expect(READABLE) => continue,
             ShownValue::Collection(it) => {

@@ -105,12 +105,16 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
     let changes = write.entries.iter().map(|(key, change)| {
         let change = match change {
             Change::Set(value, given) => journal::Change::Set(content(value), life(*given)),
-            Change::Restart(restart, given) => journal::Change::Set(Content::Counter(restart.amount), life(*given)),
+            Change::Restart(restart, given) => {
+                journal::Change::Set(Content::Counter(restart.amount.truncated()), life(*given))
+            }
             Change::Delete => journal::Change::Delete,
             Change::Touch(ttl) => journal::Change::Touch(millis(*ttl)),
-            Change::Add(Add { amount, ttl, replaces_others }) => {
-                journal::Change::Add { amount: *amount, ttl: ttl.map(millis), replaces_others: *replaces_others }
-            }
+            Change::Add(Add { amount, ttl, replaces_others }) => journal::Change::Add {
+                amount: amount.truncated(),
+                ttl: ttl.map(millis),
+                replaces_others: *replaces_others,
+            },
             Change::Elements(..) => unreachable!("extended schedules have no collections"),
             Change::RemoveExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);

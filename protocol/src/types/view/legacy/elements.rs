@@ -7,7 +7,7 @@ use super::clearing::Clearing;
 use super::forms::merged_map;
 use crate::causality::{Hlc, WallMs};
 use crate::types::record::{
-    CollectionType, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable, whole_number,
+    CollectionType, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable,
 };
 use crate::types::view::number::{self, WrittenNumber};
 use crate::types::view::scores;
@@ -86,7 +86,8 @@ impl LegacyLayer {
             let unmarked = shown.filter(|sibling| sibling.value.is_part() || sibling.hlc >= *stamp);
             return number::element_value(record, unmarked, None);
         };
-        let base = whole_number(value).map(|number| WrittenNumber { hlc: *stamp, dot: None, number });
+        let precision = number::precision_of(shown.clone());
+        let base = precision.parse_base(value).map(|number| WrittenNumber { hlc: *stamp, dot: None, number });
         if shown.clone().any(|sibling| sibling.hlc >= *stamp) {
             number::element_value(record, shown, base)
         } else if base.is_some() {

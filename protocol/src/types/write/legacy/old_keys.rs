@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::causality::Hlc;
-use crate::types::record::{Entry, Expiry, LegacyValue, MARK_TTL_MS, Ttl, Value};
+use crate::types::record::{Entry, Expiry, LegacyValue, MARK_TTL_MS, Number, Precision, Ttl, Value};
 use crate::types::view::legacy::forms::{merged_map, old_part};
 use crate::types::view::legacy::old_keys::{expiry_of, unexpired};
 use crate::types::view::{Collection, KeyValue};
@@ -12,6 +12,11 @@ use crate::types::write::change::{
     Add, ChangeError, ElementChange, ElementChanges, ElementEdit, ExpiryChange, Restart,
 };
 use crate::types::write::next_op::NextOp;
+
+fn whole(amount: Number) -> i128 {
+    debug_assert_eq!(amount.precision(), Precision::Whole, "float increments need protocol 5");
+    amount.truncated()
+}
 
 /// Returns the entry that writes a value in place of all siblings.
 fn overwrite(entry: EntryBuilder<'_>, value: Value, expiry: ExpiryChange) -> PreparedEntry {
@@ -28,7 +33,7 @@ pub(in crate::types::write) fn restart(
 ) -> PreparedEntry {
     let value = match restart.base {
         Some(_) => restart.sum().to_string().into(),
-        None => LegacyValue::Part(restart.amount).into(),
+        None => LegacyValue::Part(whole(restart.amount)).into(),
     };
     overwrite(entry, value, expiry)
 }
@@ -41,7 +46,7 @@ pub(in crate::types::write) fn add(entry: EntryBuilder<'_>, add: Add) -> Result<
         };
     }
     let (base, kept) = match entry.value_on_redis()? {
-        Some(KeyValue { combined: None, newest, .. }) => (newest.value.whole_number(), newest.expiry),
+        Some(KeyValue { combined: None, newest, .. }) => (newest.value.base(Precision::Whole), newest.expiry),
         Some(_) => return Ok(add_to_part(entry, add)),
         None => (None, Expiry::UNSET),
     };
@@ -54,6 +59,7 @@ fn add_to_part(entry: EntryBuilder<'_>, Add { amount, ttl, .. }: Add) -> Prepare
     let EntryBuilder { next, siblings, key, .. } = entry;
     let live = unexpired(siblings, next.now).filter(|sibling| sibling.value.is_part());
     let has_live_part = live.clone().next().is_some();
+    let amount = whole(amount);
     let mut total = amount;
     let mut entry = Entry::new(key, None, Vec::new());
     for sibling in siblings.iter() {
