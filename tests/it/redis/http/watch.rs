@@ -104,6 +104,32 @@ async fn a_copy_of_sorted_sets_and_lists_stays_right() {
     follow_concurrent_writes(&ORDERED_BEFORE, &ORDERED_COMMANDS).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_floats_stays_right() {
+    let commands = ["DEL K", "SET K 2.5", "SET K text", "INCR K", "INCRBYFLOAT K 0.5", "EXPIRE K 9000"];
+    follow_concurrent_writes(&["DEL K", "SET K 10.5", "INCR K", "INCRBYFLOAT K 1"], &commands).await;
+}
+
+#[tokio::test]
+async fn a_float_is_text_until_a_whole_increment() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    let mut follower = Follower::start(api).await;
+    for (command, shown, status_of_add) in [
+        ("SET n 10.25", json!([null, "10.25"]), 409),
+        ("INCRBYFLOAT n 0.25", json!([null, "10.5"]), 409),
+        ("INCRBYFLOAT n 0.5", json!([null, "11"]), 409),
+        ("INCR n", json!(["counter", "12"]), 200),
+    ] {
+        client.call(command);
+        assert_eq!(follower.sync(api).await.iter().map(brief).collect::<Vec<_>>(), [shown]);
+        follower.check(api, "n").await;
+        let add = send(api.patch_body("", &json!({"add": {"n": 1}}))).await.unwrap();
+        assert_eq!(add.status, status_of_add, "{command}");
+    }
+    assert_eq!(api.read("n").await.unwrap(), "13");
+}
+
 async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
     let (cluster, ports) = cluster(&[]).await;
     let (mut clients, mut followers) = (ports.map(Client::connect), Vec::new());
