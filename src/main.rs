@@ -155,6 +155,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     metrics.attach(&registry, running.handle.clone(), metrics_options(&config));
     tokio::spawn(metrics::clock::watch(metrics, running.handle.clone()));
     tokio::spawn(running.handle.clone().keep_removing_expired());
+    tokio::spawn(running.handle.clone().keep_sweeping());
     let listeners = bind(&config).await?;
     let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
     let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));

@@ -33,6 +33,7 @@ mod roles;
 mod service;
 mod start;
 mod state_transfer;
+mod sweeping;
 #[cfg(test)]
 mod tests;
 mod transaction;

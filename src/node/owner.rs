@@ -87,7 +87,16 @@ impl Owner {
         if self.next_tick().is_some_and(|at| at <= Instant::now()) {
             self.feed(Input::Tick);
         }
+        if self.may_resume() {
+            self.update_writable();
+            self.feed(Input::Resume);
+        }
         self.next_work()
+    }
+
+    /// Deferred work stages ops, so it waits whenever writes and pushes do.
+    fn may_resume(&self) -> bool {
+        self.replica.has_deferred_work() && !self.waiting.stopping && self.waiting.installation.is_none()
     }
 
     pub(super) fn has_stopped(&self) -> bool {
@@ -96,6 +105,9 @@ impl Owner {
 
     /// Returns how long the next step can wait. Even without commands, the owner checks the log and the store for damage.
     pub(super) fn timeout(&self) -> Duration {
+        if self.may_resume() {
+            return Duration::ZERO;
+        }
         self.next_tick().map_or(CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL))
     }
 
@@ -368,6 +380,10 @@ impl Owner {
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
             Effect::DoublePop { key } => self.warn_of_double_pop(&key),
+            Effect::ResetsLeftOut { key } => tracing::warn!(
+                key = &*key,
+                "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
+            ),
         }
     }
 

@@ -104,6 +104,10 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::NoPosition => {
                 refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
             }
+            KeyspaceError::NameCollision => refusal(
+                "ERR",
+                "the key has an element whose name has the same beginning and the same hash: use another name",
+            ),
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),

@@ -22,13 +22,9 @@ use super::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 use crate::format::state_transfer;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
-use crate::replica::Rejection;
+use crate::replica::{MAX_PUSH_BYTES, Rejection};
 use crate::security::auth::SharedKeyring;
 use crate::security::guard::{self, GuardMetrics, PeerGuard};
-
-/// The largest push. It is twice the largest op that any configuration allows: every op that a client could write must
-/// get through.
-const MAX_PUSH_BYTES: usize = 64 << 20;
 
 /// The largest chunk of a state. A chunk has at least one key, with all its siblings.
 const MAX_CHUNK_BYTES: usize = MAX_ALL_BYTES;

@@ -126,6 +126,7 @@ fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &En
         key: entry.key.clone(),
         before,
         siblings: siblings.clone(),
+        removals: Vec::new(),
         elements: Vec::new(),
         sum: sum.map(Number::Whole),
     }

@@ -157,7 +157,11 @@ impl Node {
             self.recovered.ancestry.insert(append.op.dot.origin, &append.op.parents);
             self.recovered.keyed.note(append.position, &append.op);
             for state in append.states {
-                self.store.1.entry(state.key.clone()).or_default().extend(state.elements);
+                self.store
+                    .1
+                    .entry(state.key.clone())
+                    .or_default()
+                    .extend(state.elements.into_iter().map(|change| (change.name, change.after)));
                 self.store.0.insert(state.key, state.siblings);
             }
         }

@@ -19,6 +19,7 @@ pub mod frame;
 pub mod identity;
 pub mod message;
 pub mod op;
+pub mod removal;
 pub mod report;
 pub mod role;
 pub mod siblings;

@@ -8,11 +8,11 @@ use minicbor::{Decode, Encode};
 
 use super::dto::List;
 use super::value::Wide;
-use super::{FormatError, ancestry, dto, frame};
+use super::{FormatError, ancestry, dto, frame, removal};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
-use crate::types::{Cause, ElementEntry, End, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
+use crate::types::{BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
@@ -71,6 +71,8 @@ struct EntryDto<'a> {
     meta: Option<Meta>,
     #[b(6)]
     elements: Option<List<'a, ElementEntry>>,
+    #[b(7)]
+    removals: Option<List<'a, BulkRemoval>>,
 }
 
 #[derive(Encode, Decode)]
@@ -85,9 +87,12 @@ struct TraceDto {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches, meta, elements } = self;
+        let Entry { key, value, replaces, expiry, touches, meta, elements, removals } = self;
         let (key, replaces) = (&**key, List::Borrowed(replaces));
-        if meta.is_some() || !elements.is_empty() {
+        if !removals.is_empty() {
+            let expiry = expiry.is_set().then_some(expiry);
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals).encode(to, context)
+        } else if meta.is_some() || !elements.is_empty() {
             let expiry = expiry.is_set().then_some(expiry);
             (key, value, replaces, expiry, touches, meta.as_deref(), elements).encode(to, context)
         } else if expiry.is_set() {
@@ -100,10 +105,11 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches, meta, elements } = from.decode_with(context)?;
+        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals } = from.decode_with(context)?;
         let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
         let (meta, elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
-        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches, meta, elements })
+        let removals = removals.map(List::into_vec).unwrap_or_default();
+        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches, meta, elements, removals })
     }
 }
 
@@ -341,6 +347,12 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         }
         if dto::has_one_twice(entry.elements.iter().map(|element| &element.name)) {
             return Some("it writes an element twice");
+        }
+        if dto::has_one_twice(entry.removals.iter().map(|removal| removal.kind)) {
+            return Some("it removes a collection twice");
+        }
+        if let Some(problem) = entry.removals.iter().find_map(|removal| removal::problem(removal, op.dot)) {
+            return Some(problem);
         }
     }
     dto::has_one_twice(op.entries.iter().map(|entry| &entry.key)).then_some("it writes a key twice")

@@ -11,7 +11,8 @@ use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, Number, Siblings,
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, NameRange, Number, RemovalMask,
+    Siblings,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -88,6 +89,8 @@ pub enum Input {
     PersistFailed,
     /// Time passed. Needed when something is [due](super::Replica::due), at most [`TICK_MS`](super::TICK_MS) later.
     Tick,
+    /// Do a part of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
+    Resume,
 }
 
 /// An action for the shell, which carries them out in order.
@@ -129,6 +132,8 @@ pub enum Effect {
     UnknownMember { node: NodeId },
     /// A peer has popped an element that this node had popped too. Reported once for each key.
     DoublePop { key: Key },
+    /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::RemovalBudgets).
+    ResetsLeftOut { key: Key },
 }
 
 /// A client's write, already checked for sizes: at least one entry or message, and no key is empty or appears twice.
@@ -240,6 +245,18 @@ pub enum WriteError {
         "over the limit of {limit} bytes in a hash (CAUSEWAY_MAX_VALUE_BYTES), which holds while a node runs 0.2.0"
     )]
     LegacyHashTooLarge { limit: usize },
+    #[error(
+        "with the names of all that it replaces, the write is over the limit of {limit} bytes that peers take: split it"
+    )]
+    OpTooLarge {
+        /// The key of the largest entry.
+        key: Key,
+        limit: usize,
+    },
+    #[error(
+        "the write would give too many members of '{key}' another score: read the key again, and write with that context"
+    )]
+    ContextTooOld { key: Key, limit: usize },
     /// The answer to [`Change::RemoveExpired`] if all values were renewed or removed meanwhile.
     #[error("no value is due for removal")]
     NothingExpired,
@@ -299,11 +316,46 @@ pub struct KeyUpdate {
     pub before: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// The records of the entry's elements after the op, in its order; then the changed records of the score index.
-    pub elements: Vec<(Name, Siblings)>,
+    /// From now on, the store must show the key's records through these.
+    pub removals: Vec<AppliedRemoval>,
+    /// The changed records of elements and of the score index. Of two changes of a record, the later one counts.
+    pub elements: Vec<RecordChange>,
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<Number>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordChange {
+    pub name: Name,
+    /// Without the long strings and names that are replaced. Empty for a record of the score index.
+    pub before: Siblings,
+    /// Empty: the record is deleted.
+    pub after: Siblings,
+}
+
+/// A change whose earlier record does not exist, or does not matter.
+impl From<(Name, Siblings)> for RecordChange {
+    fn from((name, after): (Name, Siblings)) -> Self {
+        Self { name, before: Siblings::default(), after }
+    }
+}
+
+/// A bulk removal, and where it has met this node's records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedRemoval {
+    pub mask: Arc<RemovalMask>,
+    /// The mask changes no record outside of these ranges.
+    pub extents: Vec<NameRange>,
+    pub gaps: Vec<Gap>,
+}
+
+/// A range in which a bulk removal has left no value. Its own entry and later ones may write into it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    pub names: NameRange,
+    /// About how many records were in it.
+    pub records: u64,
 }
 
 /// The replica's state apart from the keys and the log, as of the last appended op. Every commit stores it.

@@ -22,6 +22,7 @@
 //! dependencies that are new since the previous op of its origin. Until that previous op and the listed ones are
 //! staged, the op waits in a bounded, volatile buffer ([`delivery`]). If the buffer is full, the replica refuses only
 //! ops that would have to wait, and its answer names the missing dependencies. The sender then pushes these first.
+//! An op that takes long to apply is [`deferred`], and its dependants wait in the buffer.
 //!
 //! # Push only
 //!
@@ -82,7 +83,9 @@
 //! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
 //! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
+mod apply;
 mod cluster_clock;
+mod deferred;
 mod delivery;
 mod dot_cache;
 mod double_pops;
@@ -98,6 +101,7 @@ mod peer_progress;
 mod protocol;
 mod receive;
 mod removal;
+mod removal_scan;
 mod staging;
 mod state_transfer;
 #[cfg(test)]
@@ -107,12 +111,13 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+pub use apply::{ApplyError, KeptBytes, KeyBefore};
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
-    AcceptedWrite, Append, Checkpoint, Effect, IdempotentRequest, Input, InstalledState, KeyUpdate, LinkId, LinkView,
-    MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View, Visible, Write,
-    WriteError, WriteResults,
+    AcceptedWrite, Append, AppliedRemoval, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState,
+    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, RecordChange, Recovered, Replaces, RequestId,
+    SendOrder, Totals, View, Visible, Write, WriteError, WriteResults,
 };
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
@@ -125,9 +130,10 @@ pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerg
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
 };
-use crate::types::MinProtocol;
 pub use crate::types::{KeyStates, Unreadable};
+use crate::types::{MinProtocol, RemovalBudgets};
 use cluster_clock::ClusterClock;
+use deferred::{DeferredWork, Scans};
 use delivery::DeliveryBuffer;
 use dot_cache::DotCache;
 use double_pops::DoublePops;
@@ -143,6 +149,9 @@ use staging::Staged;
 /// is due at about the same time.
 pub const TICK_MS: u64 = 25;
 
+/// The largest push that a node takes.
+pub const MAX_PUSH_BYTES: usize = 64 << 20;
+
 /// The identity and the limits of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaOptions {
@@ -154,8 +163,15 @@ pub struct ReplicaOptions {
     pub removed: BTreeSet<NodeId>,
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
-    /// The most elements that one op removes by their dots. A larger removal hides them, and later ops remove them.
-    pub max_removed_elements: u64,
+    pub removal_budgets: RemovalBudgets,
+    /// The most elements that the trim of a list names. A larger one is a bulk removal.
+    pub max_trimmed_elements: u64,
+    /// How many records the [scan](removal_scan) of a bulk removal reads before other inputs get their turn.
+    pub scan_slice_records: usize,
+    /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
+    pub max_kept_bytes: usize,
+    /// The most bytes of the entries and messages in the encoding of an op. A push must have room for them.
+    pub max_op_bytes: usize,
     /// The most incarnations of this node. A write that would open one more is refused.
     pub max_incarnations: usize,
     /// The most ops in the delivery buffer.
@@ -184,7 +200,11 @@ impl ReplicaOptions {
             peers,
             removed: BTreeSet::new(),
             max_siblings: 64,
-            max_removed_elements: 10_000,
+            removal_budgets: RemovalBudgets::default(),
+            max_trimmed_elements: 1_024,
+            scan_slice_records: 1_024,
+            max_kept_bytes: KeptBytes::DEFAULT_LIMIT,
+            max_op_bytes: MAX_PUSH_BYTES - (1 << 20),
             max_incarnations: MAX_INCARNATIONS,
             max_waiting_ops: 65_536,
             max_waiting_bytes: 64 << 20,
@@ -239,6 +259,9 @@ pub struct Replica {
     pending: VecDeque<Staged>,
     answers: VecDeque<PendingAnswer>,
     buffer: DeliveryBuffer,
+    deferred: DeferredWork,
+    /// The memory for the values that the staged ops [keep](apply).
+    kept_bytes: usize,
     links: Vec<Link>,
     /// One for each link.
     horizons: Vec<PeerHorizon>,
@@ -287,6 +310,8 @@ impl Replica {
             pending: VecDeque::new(),
             answers: VecDeque::new(),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
+            deferred: DeferredWork::default(),
+            kept_bytes: 0,
             links: options.peers.iter().map(|node| Link::new(*node)).collect(),
             horizons: vec![PeerHorizon::default(); options.peers.len()],
             unknown: BTreeMap::new(),
@@ -314,7 +339,7 @@ impl Replica {
         // A new write is not durable yet, so there is nothing to send to peers.
         let may_offer = !matches!(input, Input::Write { .. });
         match input {
-            Input::Write { request, write } => self.write(now, request, write, states, &mut effects),
+            Input::Write { request, write } => self.write(now, request, write, Scans::new(), states, &mut effects),
             Input::Push { request, push } => self.receive(now, request, push, states, &mut effects),
             Input::Answered { link, carried, answer } => self.answered(now, link, &carried, answer, &mut effects),
             Input::SendFailed { link, rejection } => self.send_failed(now, link, rejection, &mut effects),
@@ -330,6 +355,7 @@ impl Replica {
                 self.make_all_links_due();
             }
             Input::Tick => {}
+            Input::Resume => self.resume(now, states, &mut effects),
         }
         if may_offer {
             self.expire_duplicate_ids(now.mono, &mut effects);
@@ -410,7 +436,9 @@ impl Replica {
             number: self.statements,
             vector: self.applied.clone(),
             protocol: Protocol::OWN,
-            wants_state: self.wants_state || self.disk_shortage == DiskShortage::PeerOps,
+            wants_state: self.wants_state
+                || !self.deferred.oversized.is_empty()
+                || self.disk_shortage == DiskShortage::PeerOps,
             is_full: self.disk_shortage == DiskShortage::PeerOps,
             clock: Some(self.now.wall),
         }

@@ -74,7 +74,7 @@ impl Op {
     pub fn only_removes(&self) -> bool {
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
-                && !entry.elements.is_empty()
+                && entry.changes_elements()
                 && entry.elements.iter().all(ElementEntry::is_removal)
         };
         self.publication.is_none() && self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))

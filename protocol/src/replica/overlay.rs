@@ -8,10 +8,11 @@ use std::iter;
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
 
+use super::effect::{AppliedRemoval, KeyUpdate, RecordChange};
 use crate::causality::{Dot, WallMs};
 use crate::types::{
-    ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, Sibling, Siblings, StringDigest,
-    Unreadable, join,
+    CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed, Sibling,
+    Siblings, StringDigest, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -25,6 +26,43 @@ struct StagedKey {
     elements: BTreeMap<Name, (u64, Siblings)>,
     /// One for each end of a list or a score index that was read.
     windows: RefCell<Vec<EndWindow>>,
+    /// They are applied to `elements` and `windows` already, but maybe not to the store.
+    removals: Vec<(u64, AppliedRemoval)>,
+}
+
+impl StagedKey {
+    fn select<'a>(&'a self, range: &NameRange) -> impl Iterator<Item = (Name, Siblings)> + use<'a> {
+        range.select(&self.elements).map(|(name, (_, record))| (name.clone(), record.clone()))
+    }
+
+    /// Returns what the staged removals leave of a stored record.
+    fn masked(&self, name: &Name, stored: Siblings) -> Siblings {
+        self.removals.iter().fold(stored, |record, (_, removal)| removal.mask.apply(name, record))
+    }
+
+    fn all_masked<'a>(&'a self, stored: ElementRecords<'a>) -> ElementRecords<'a> {
+        Box::new(stored.map(|record| {
+            let (name, stored) = record?;
+            let left = self.masked(&name, stored);
+            Ok((name, left))
+        }))
+    }
+
+    /// Reads a range of the store, around the gaps that the staged removals have left.
+    fn read<'a>(&'a self, stored: &'a dyn KeyStates, key: &str, range: &NameRange) -> ElementRecords<'a> {
+        if self.removals.is_empty() {
+            return stored.elements(key, range);
+        }
+        let mut parts = vec![range.clone()];
+        for gap in self.removals.iter().flat_map(|(_, removal)| &removal.gaps).filter(|_| !range.has_tombstones) {
+            parts = parts.into_iter().flat_map(|part| part.without(&gap.names)).collect();
+        }
+        if range.is_reverse {
+            parts.reverse();
+        }
+        let key = Key::from(key);
+        self.all_masked(Box::new(parts.into_iter().flat_map(move |part| stored.elements(&key, &part))))
+    }
 }
 
 /// The records at one end of a list or a score index, stored or staged. With it, a pop does not walk over the staged pops
@@ -82,19 +120,30 @@ impl Overlay {
         Self(IndexMap::with_hasher(SeededHasher(seed)))
     }
 
-    pub(super) fn insert(&mut self, position: u64, key: Key, siblings: Siblings, elements: &[(Name, Siblings)]) {
-        let staged = self.0.entry(key).or_default();
-        (staged.position, staged.siblings) = (position, siblings);
-        for window in staged.windows.get_mut() {
-            elements.iter().for_each(|(name, record)| window.write(name, record));
+    pub(super) fn insert(&mut self, position: u64, update: &KeyUpdate) {
+        let staged = self.0.entry(update.key.clone()).or_default();
+        staged.position = position;
+        staged.siblings = update.siblings.clone();
+        for removal in &update.removals {
+            for (name, (_, record)) in &mut staged.elements {
+                *record = removal.mask.apply(name, std::mem::take(record));
+            }
+            staged.windows.get_mut().clear();
+            staged.removals.push((position, removal.clone()));
         }
-        staged.elements.extend(elements.iter().map(|(name, record)| (name.clone(), (position, record.clone()))));
+        for RecordChange { name, after, .. } in &update.elements {
+            for window in staged.windows.get_mut() {
+                window.write(name, after);
+            }
+            staged.elements.insert(name.clone(), (position, after.clone()));
+        }
     }
 
     pub(super) fn drop_through(&mut self, through: u64) {
         self.0.retain(|_, staged| {
             if staged.position > through {
                 staged.elements.retain(|_, (last, _)| *last > through);
+                staged.removals.retain(|(position, _)| *position > through);
             }
             staged.position > through
         });
@@ -118,6 +167,7 @@ impl Overlay {
 #[derive(Clone, Copy, Debug)]
 pub struct StagedState<'a> {
     pub(super) overlay: &'a Overlay,
+    pub(super) max_trimmed: u64,
     /// The log position of the last staged op.
     pub position: u64,
     pub cluster_time: WallMs,
@@ -127,7 +177,11 @@ pub struct StagedState<'a> {
 impl<'a> StagedState<'a> {
     /// Returns the settings of the next op.
     pub fn op(self) -> OpSettings {
-        OpSettings { id: self.overlay.0.hasher().hash_one(self.position), writable: self.writable }
+        OpSettings {
+            id: self.overlay.0.hasher().hash_one(self.position),
+            writable: self.writable,
+            max_trimmed: self.max_trimmed,
+        }
     }
 
     /// Returns all records. `stored` has them as of the last commit.
@@ -169,11 +223,23 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        let known = self.overlay.0.get(key).and_then(|staged| {
-            let in_window = || staged.windows.borrow().iter().find_map(|window| window.records.get(name).cloned());
-            staged.elements.get(name).map(|(_, record)| record.clone()).or_else(in_window)
-        });
-        known.map_or_else(|| self.stored.element(key, name), Ok)
+        let Some(staged) = self.overlay.0.get(key) else { return self.stored.element(key, name) };
+        if let Some((_, record)) = staged.elements.get(name) {
+            return Ok(record.clone());
+        }
+        match staged.windows.borrow().iter().find_map(|window| window.records.get(name)) {
+            Some(record) => Ok(record.clone()),
+            None => Ok(staged.masked(name, self.stored.element(key, name)?)),
+        }
+    }
+
+    fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        let stored = self.stored.elements_with(need, key, kind);
+        let Some(staged) = self.overlay.0.get(key) else { return stored };
+        let unchanged = staged
+            .all_masked(stored)
+            .filter(|record| !matches!(record, Ok((name, _)) if staged.elements.contains_key(name)));
+        Box::new(staged.select(&NameRange::of(kind)).map(Ok).chain(unchanged))
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
@@ -228,9 +294,8 @@ impl<'a> StagedRecords<'a> {
     }
 
     fn joined(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> ElementRecords<'a> {
-        let stored = self.stored.elements(key, range);
-        let staged = range.select(&staged.elements).map(|(name, (_, record))| (name.clone(), record.clone()));
-        Box::new(join(stored, staged, range.is_reverse).filter_map(|joined| match joined {
+        let stored = staged.read(self.stored, key, range);
+        Box::new(join(stored, staged.select(range), range.is_reverse).filter_map(|joined| match joined {
             Ok((name, stored, staged)) => staged.or(stored).filter(|it| !it.is_empty()).map(|it| Ok((name, it))),
             Err(error) => Some(Err(error)),
         }))

@@ -93,7 +93,7 @@ impl Replica {
     ) -> Result<(), Unreadable> {
         self.received_ops += 1;
         let dot = received.op.dot;
-        if self.ancestry.covers(&self.staged, dot) || self.buffer.contains(dot) {
+        if self.ancestry.covers(&self.staged, dot) || self.buffer.contains(dot) || self.deferred.contains(dot) {
             self.redundant_ops += 1;
             outcome.redundant += 1;
             return Ok(());

@@ -4,16 +4,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::apply::{ApplyError, KeptBytes, KeyBefore, OpBefore};
+use super::deferred::{DeferredTask, Scans};
 use super::delivery::ReceivedOp;
 use super::effect::{
-    AcceptedWrite, Append, Effect, KeyUpdate, Now, Replaces, RequestId, Totals, Visible, WriteError, WriteResults,
+    AcceptedWrite, Append, Effect, Now, Replaces, RequestId, Totals, Visible, WriteError, WriteResults,
 };
 use super::message::Rejection;
 use super::op::Op;
 use super::overlay::StagedState;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot, NodeId, WallMs};
-use crate::types::{Entry, KeySummary, MinProtocol, Siblings, score_index_changes};
+use crate::types::{Entry, KeySummary, MinProtocol, Siblings};
 
 /// A key without its values: enough for an op that replaces all of its siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,26 +30,6 @@ impl From<&Siblings> for SiblingDots {
     }
 }
 
-/// A key as it is before an op that writes it.
-#[derive(Debug)]
-pub(super) struct KeyBefore {
-    summary: KeySummary,
-    /// Its siblings; may be empty if the op replaces them all.
-    siblings: Siblings,
-    /// The record of each element that the op writes.
-    elements: Vec<Siblings>,
-}
-
-impl KeyBefore {
-    pub(super) fn new(siblings: Siblings, elements: Vec<Siblings>) -> Self {
-        Self { summary: siblings.summary(), siblings, elements }
-    }
-
-    pub(super) fn has_values(&self) -> bool {
-        self.summary.values > 0
-    }
-}
-
 /// An op between its staging and its commit.
 #[derive(Debug)]
 pub(super) struct Staged {
@@ -57,6 +39,7 @@ pub(super) struct Staged {
     received: WallMs,
     /// The totals after this op.
     totals: Totals,
+    kept_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -73,6 +56,7 @@ impl Replica {
         self.set_time(now);
         StagedState {
             overlay: &self.overlay,
+            max_trimmed: self.options.max_trimmed_elements,
             position: self.position,
             cluster_time: self.cluster_time(),
             writable: self.writable,
@@ -103,30 +87,43 @@ impl Replica {
     ) -> Result<KeyBefore, Unreadable> {
         let is_known = replaces_all && !summary.has_new_forms;
         let siblings = if is_known { Siblings::default() } else { self.staged_siblings(key, states)? };
-        Ok(KeyBefore { summary, siblings, elements: Vec::new() })
+        Ok(KeyBefore::new(summary, siblings, Vec::new()))
     }
 
     /// Returns a key as it is before an entry of a peer's op.
-    fn before_entry(&self, entry: &Entry, states: &dyn KeyStates) -> Result<KeyBefore, Unreadable> {
+    fn before_entry(
+        &self,
+        entry: &Entry,
+        states: &dyn KeyStates,
+        kept: &mut KeptBytes,
+    ) -> Result<KeyBefore, ApplyError> {
         if entry.min_protocol() < MinProtocol::V4 {
             let SiblingDots { dots, summary } = self.staged_dots(&entry.key, states)?;
             let replaces_all = dots.iter().all(|dot| entry.replaces.contains(dot));
-            return self.before(&entry.key, summary, replaces_all, states);
+            return Ok(self.before(&entry.key, summary, replaces_all, states)?);
         }
-        let (siblings, records) = (self.staged_siblings(&entry.key, states)?, self.overlay.over(states));
-        let elements = entry.elements.iter().map(|element| match siblings.tally.is_empty() {
-            true => Ok(Siblings::default()),
-            false => records.element(&entry.key, &element.name),
-        });
-        let elements = elements.collect::<Result<_, _>>()?;
-        Ok(KeyBefore::new(siblings, elements))
+        KeyBefore::read_named(entry, &self.overlay.over(states), kept)
     }
 
-    /// Appends an op to the log. `keys` has the keys of its entries, in their order.
+    /// Reads what a peer's op needs. Returns `None` if the op must wait, with the scans that it has then.
+    fn before_op(&self, op: &Op, scans: &mut Scans, states: &dyn KeyStates) -> Result<Option<OpBefore>, ApplyError> {
+        if self.keeps_too_much() || !self.advance(scans, states)? {
+            return Ok(None);
+        }
+        let mut before = OpBefore::new(op.entries.len(), self.options.max_kept_bytes);
+        self.dot_cache.prefetch(op.entries.iter().map(|entry| &entry.key));
+        for entry in &op.entries {
+            before.keys.push(self.before_entry(entry, states, &mut before.kept)?);
+        }
+        self.add_scans(&op.entries, &mut before, std::mem::take(scans), states)?;
+        Ok(Some(before))
+    }
+
+    /// Appends an op to the log.
     pub(super) fn stage(
         &mut self,
         op: Arc<Op>,
-        keys: Vec<KeyBefore>,
+        OpBefore { keys, kept }: OpBefore,
         source: OpSource,
         received: Now,
         effects: &mut Vec<Effect>,
@@ -142,24 +139,24 @@ impl Replica {
             self.changed.insert(op.dot.origin, op.dot.counter);
         }
         let mut states = Vec::with_capacity(keys.len());
-        for (entry, KeyBefore { summary: before, mut siblings, elements: old }) in op.entries.iter().zip(keys) {
-            effects.extend(self.pops.note(entry, &old, matches!(source, OpSource::Client(..))));
-            let mut new = old.clone();
-            siblings.apply_entry(op.dot, op.hlc, self.position, entry, &mut new);
-            let mut elements: Vec<_> = entry.elements.iter().map(|element| element.name.clone()).zip(new).collect();
-            let index = elements.iter().zip(&old).flat_map(|((name, new), old)| score_index_changes(name, old, new));
-            elements.extend(Vec::from_iter(index));
-            self.staged_totals.remove(before.values);
-            self.staged_totals.add(siblings.value_count());
-            self.dot_cache.replace(&entry.key, &siblings);
-            self.overlay.insert(self.position, entry.key.clone(), siblings.clone(), &elements);
-            let sum = if entry.may_change_sum() { siblings.sum(self.cluster_time()) } else { None };
-            states.push(KeyUpdate { key: entry.key.clone(), before, siblings, elements, sum });
+        for (entry, key) in op.entries.iter().zip(keys) {
+            effects.extend(self.pops.note(entry, &key.elements, matches!(source, OpSource::Client(..))));
+            let mut update = key.apply(&op, self.position, entry);
+            if entry.may_change_sum() {
+                update.sum = update.siblings.sum(self.cluster_time());
+            }
+            self.staged_totals.remove(update.before.values);
+            self.staged_totals.add(update.siblings.value_count());
+            self.dot_cache.replace(&entry.key, &update.siblings);
+            self.overlay.insert(self.position, &update);
+            self.deferred.note(&update);
+            states.push(update);
         }
+        self.kept_bytes += kept.used;
         effects.push(Effect::Append(Append { position: self.position, op: op.clone(), states }));
         self.idempotency.note(received, self.position, &op);
         let (totals, received) = (self.staged_totals, received.wall);
-        self.pending.push_back(Staged { position: self.position, op, source, received, totals });
+        self.pending.push_back(Staged { position: self.position, op, source, received, totals, kept_bytes: kept.used });
     }
 
     /// Stages a peer's op whose dependencies are staged, and then each buffered op that this makes deliverable.
@@ -169,28 +166,49 @@ impl Replica {
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Unreadable> {
+        let scans = self.scans_for(&first.op.entries, Scans::new());
+        self.deliver_scanned(first, scans, states, effects)
+    }
+
+    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun.
+    pub(super) fn deliver_scanned(
+        &mut self,
+        mut received: ReceivedOp,
+        mut scans: Scans,
+        states: &dyn KeyStates,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Unreadable> {
         let mut ready = Vec::new();
-        let mut next = Some(first);
-        while let Some(ReceivedOp { op, from, at }) = next {
-            let dot = op.dot;
-            self.clock.observe(op.hlc, at.wall);
-            // If a key can't be read, this op and the `ready` ones are dropped. They were not acknowledged, so they
-            // come again.
-            let mut keys = Vec::with_capacity(op.entries.len());
-            self.dot_cache.prefetch(op.entries.iter().map(|entry| &entry.key));
-            for entry in &op.entries {
-                keys.push(self.before_entry(entry, states)?);
-            }
-            self.stage(op, keys, OpSource::Peer(from), at, effects);
-            for waiting in self.buffer.take_blocked_on(dot) {
-                match self.first_missing(&waiting.op) {
-                    None => ready.push(waiting),
-                    Some(missing) => self.buffer.put_back(waiting, missing),
+        loop {
+            let dot = received.op.dot;
+            match self.before_op(&received.op, &mut scans, states) {
+                Ok(Some(before)) => {
+                    let ReceivedOp { op, from, at } = received;
+                    self.clock.observe(op.hlc, at.wall);
+                    self.stage(op, before, OpSource::Peer(from), at, effects);
+                    self.take_deliverable(dot, &mut ready);
                 }
+                Ok(None) => self.deferred.push(DeferredTask::Op(received), scans),
+                Err(ApplyError::KeepsTooMuch { .. }) => {
+                    self.deferred.oversized.insert(dot);
+                }
+                // This op and the `ready` ones are dropped. They were not acknowledged, so they come again.
+                Err(ApplyError::Unreadable(error)) => return Err(error),
             }
-            next = ready.pop();
+            let Some(next) = ready.pop() else { return Ok(()) };
+            scans = self.scans_for(&next.op.entries, Scans::new());
+            received = next;
         }
-        Ok(())
+    }
+
+    /// Moves the buffered ops to `ready` that waited only for the op `dot`.
+    fn take_deliverable(&mut self, dot: Dot, ready: &mut Vec<ReceivedOp>) {
+        for waiting in self.buffer.take_blocked_on(dot) {
+            match self.first_missing(&waiting.op) {
+                None => ready.push(waiting),
+                Some(missing) => self.buffer.put_back(waiting, missing),
+            }
+        }
     }
 
     /// Returns the first op that must be staged before `op`; `None` if `op` can be staged now.
@@ -204,7 +222,8 @@ impl Replica {
         effects.reserve(2 * self.pending.len());
         let mut origins = BTreeSet::new();
         while let Some(staged) = self.pending.pop_front_if(|staged| staged.position <= through) {
-            let Staged { op, source, received, totals, .. } = staged;
+            let Staged { op, source, received, totals, kept_bytes, .. } = staged;
+            self.kept_bytes -= kept_bytes;
             self.applied_totals = totals;
             self.ancestry.advance(&mut self.applied, op.dot);
             origins.insert(op.dot.origin);
@@ -259,6 +278,8 @@ impl Replica {
         self.overlay.clear();
         self.dot_cache.clear();
         self.buffer.clear();
+        self.deferred.restart();
+        self.kept_bytes = 0;
         self.staged = self.applied.clone();
         self.staged_totals = self.applied_totals;
         self.position = self.durable;

@@ -1,20 +1,26 @@
 //! A client's write: which siblings it replaces, its dot, and its dependencies.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::apply::{ApplyError, KeyBefore, OpBefore};
+use super::deferred::{DeferredTask, Scans};
 use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError, WriteResults};
 use super::idempotency::request_hash;
 use super::op::{Op, Publication, RequestRecord};
-use super::staging::{KeyBefore, OpSource, SiblingDots};
+use super::staging::{OpSource, SiblingDots};
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
-use crate::types::{Change, Entry, EntryWriter, Key, MinProtocol, NextOp, PreparedEntry, RemovalBudget};
+use crate::types::{
+    Change, ClientKnowledge, Entry, EntryWriter, Key, Message, MinProtocol, NextOp, PreparedEntry, RemovalNotes,
+};
 
 /// The entries of an op that is not staged yet.
 struct PreparedWrite {
     entries: Vec<Entry>,
-    /// The key of each entry.
-    keys: Vec<KeyBefore>,
+    before: OpBefore,
+    /// For the keys that have bulk removals.
+    notes: BTreeMap<Key, RemovalNotes>,
     /// The new sum for each entry that adds.
     sums: Vec<i128>,
     /// How many entries remove expired values.
@@ -22,39 +28,99 @@ struct PreparedWrite {
 }
 
 impl Replica {
+    /// `scans` are those that were made while the write was deferred.
     pub(super) fn write(
         &mut self,
         now: Now,
         request: RequestId,
-        write: Write,
+        mut write: Write,
+        mut scans: Scans,
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) {
-        let Write { entries, replaces, trace, once, messages } = write;
-        if once.as_ref().is_some_and(|once| self.repeat(now, request, once, &entries, effects)) {
+        if write.once.as_ref().is_some_and(|once| self.repeat(now, request, once, &write.entries, effects)) {
             return;
         }
-        let changes = once.is_some().then(|| entries.clone());
-        let PreparedWrite { entries, keys, sums, removals } = match self.prepare(now, entries, &replaces, states) {
-            Ok(prepared) if prepared.entries.is_empty() && messages.is_empty() => {
-                return effects.push(Effect::Written { request, outcome: Err(WriteError::NothingExpired) });
+        // The changes of other writes may hold only for the present state.
+        let may_wait = matches!(write.replaces, Replaces::Seen(_));
+        let changes =
+            if may_wait || write.once.is_some() { write.entries.clone() } else { std::mem::take(&mut write.entries) };
+        let prepared = self.prepare(now, changes, &write.replaces, states).and_then(|prepared| {
+            self.check_size(&prepared.entries, &write.messages)?;
+            Ok(self.scan(prepared, &mut scans, may_wait, states)?)
+        });
+        match prepared {
+            Ok(Some(prepared)) => self.accept(now, request, write, prepared, effects),
+            Ok(None) => self.deferred.push(DeferredTask::Write(request, write), scans),
+            Err(error) => effects.push(Effect::Written { request, outcome: Err(error) }),
+        }
+    }
+
+    /// Refuses an empty op, and one that no peer would take.
+    fn check_size(&self, entries: &[Entry], messages: &[Message]) -> Result<(), WriteError> {
+        if entries.is_empty() && messages.is_empty() {
+            return Err(WriteError::NothingExpired);
+        }
+        let bytes: usize = entries.iter().map(Entry::max_encoded_bytes).chain(messages.iter().map(Message::size)).sum();
+        let limit = self.options.max_op_bytes;
+        if bytes <= limit {
+            return Ok(());
+        }
+        let largest = entries.iter().max_by_key(|entry| entry.max_encoded_bytes());
+        Err(WriteError::OpTooLarge { key: largest.map(|entry| entry.key.clone()).unwrap_or_default(), limit })
+    }
+
+    /// Scans the bulk removals of a write. Returns `None` if the write must wait, with the scans that it has then.
+    fn scan(
+        &self,
+        mut prepared: PreparedWrite,
+        scans: &mut Scans,
+        may_wait: bool,
+        states: &dyn KeyStates,
+    ) -> Result<Option<PreparedWrite>, ApplyError> {
+        *scans = self.scans_for(&prepared.entries, std::mem::take(scans));
+        for scan in scans.iter_mut() {
+            if let Some(RemovalNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
+                scan.skip_own_trim(*count, &self.overlay.over(states))?;
             }
-            Ok(prepared) => prepared,
-            Err(error) => return effects.push(Effect::Written { request, outcome: Err(error) }),
-        };
+        }
+        while !self.advance(scans, states)? {
+            if may_wait {
+                return Ok(None);
+            }
+        }
+        self.add_scans(&prepared.entries, &mut prepared.before, std::mem::take(scans), states)?;
+        Ok(Some(prepared))
+    }
+
+    /// Makes the op and stages it. `write` still has its changes if it has an idempotency key.
+    fn accept(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        write: Write,
+        prepared: PreparedWrite,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Write { entries: changes, replaces, trace, once, messages } = write;
+        let PreparedWrite { entries, before, notes, sums, removals } = prepared;
+        for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
+            effects.push(Effect::ResetsLeftOut { key });
+        }
         self.expired_keys += removals;
         let (dot, parents) = self.next_dot();
         let deps = self.take_deps(dot);
         let hlc = self.clock.tick(now.wall);
         let idempotency_key = once.map(|once| once.key);
         let results = WriteResults::of(&entries, &sums);
-        let recorded = changes.filter(|_| entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1));
-        let record = recorded.map(|changes| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
+        let is_recorded =
+            idempotency_key.is_some() && entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1);
+        let record = is_recorded.then(|| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
         let publication =
             (!messages.is_empty()).then(|| Box::new(Publication { at: self.undisputed_time(), messages }));
         let op =
             Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record, publication });
-        self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects);
+        self.stage(op, before, OpSource::Client(request, replaces, results), now, effects);
     }
 
     /// Turns the changes into entries, or refuses them all. Changes nothing.
@@ -78,40 +144,47 @@ impl Replica {
             hlc: self.clock.next(now.wall),
             now: self.cluster_time(),
         };
-        let is_seen = |dot: Dot| match replaced {
-            Replaces::Held => true,
-            Replaces::Seen(context) => context.seen.covers(dot, &self.ancestry),
+        let context = if let Replaces::Seen(context) = replaced { Some(context) } else { None };
+        let mut writer = EntryWriter {
+            next,
+            records: &self.overlay.over(states),
+            seen: ClientKnowledge { context, held: &self.staged, ancestry: &self.ancestry },
+            writable: self.writable,
+            budgets: self.options.removal_budgets,
         };
-        let (records, budget) = (&self.overlay.over(states), RemovalBudget::new(self.options.max_removed_elements));
-        let mut writer = EntryWriter { next, records, is_seen: &is_seen, writable: self.writable, budget };
-        let (entries, keys) = (Vec::with_capacity(changes.len()), Vec::with_capacity(changes.len()));
-        let mut prepared = PreparedWrite { entries, keys, sums: Vec::new(), removals: 0 };
+        let mut prepared = PreparedWrite {
+            entries: Vec::with_capacity(changes.len()),
+            before: OpBefore::new(changes.len(), self.options.max_kept_bytes),
+            notes: BTreeMap::new(),
+            sums: Vec::new(),
+            removals: 0,
+        };
         self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
             let is_removal = matches!(change, Change::RemoveExpired(_));
-            let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared.sums, states)? else {
+            let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared, states)? else {
                 continue;
             };
-            prepared.removals += u64::from(is_removal && before.has_values() && !entry.replaces.is_empty());
+            prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
             prepared.entries.push(entry);
-            prepared.keys.push(before);
+            prepared.before.keys.push(before);
         }
         Ok(prepared)
     }
 
-    /// Returns the entry of a change, if it has one, and its key. Notes the sum of an add.
+    /// Returns the entry of a change, if it has one, and its key. Adds its sum and its notes to `write`.
     fn entry(
         &self,
         writer: &mut EntryWriter<'_>,
         key: Key,
         change: Change,
-        sums: &mut Vec<i128>,
+        write: &mut PreparedWrite,
         states: &dyn KeyStates,
     ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
         if let Change::Set(..) | Change::Delete = change {
             let SiblingDots { mut dots, summary } = self.staged_dots(&key, states)?;
             let held = dots.len();
-            dots.retain(|dot| (writer.is_seen)(*dot));
+            dots.retain(|dot| writer.seen.covers(*dot));
             let (siblings, limit) = (summary.values, self.sibling_limit(&change));
             if change != Change::Delete && dots.is_empty() && siblings >= limit {
                 return Err(WriteError::TooManySiblings { key, siblings, limit });
@@ -128,9 +201,12 @@ impl Replica {
         }
         let siblings = self.staged_siblings(&key, states)?;
         let prepared = writer.entry(key, change, &siblings, || self.horizon())?;
-        Ok(prepared.map(|PreparedEntry { entry, elements, sum }| {
-            sums.extend(sum);
-            (entry, KeyBefore::new(siblings, elements))
+        Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
+            write.sums.extend(sum);
+            if !entry.removals.is_empty() {
+                write.notes.insert(entry.key.clone(), notes);
+            }
+            (entry, KeyBefore::new(siblings.summary(), siblings, elements))
         }))
     }
 

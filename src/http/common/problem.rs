@@ -210,6 +210,9 @@ impl From<SubmitError> for Problem {
                 .with("node", peer.node.map(|node| node.0))
                 .with("address", peer.address),
             SubmitError::Refused(WriteError::NotACounter { key }) => Self::new(Kind::NotACounter, detail).about(&key),
+            SubmitError::Refused(WriteError::OpTooLarge { key, limit } | WriteError::ContextTooOld { key, limit }) => {
+                Self::new(Kind::CollectionTooLarge, detail).about(&key).with("limit", limit)
+            }
             // No request of this API removes expired values or writes a hash.
             SubmitError::Refused(WriteError::NothingExpired | WriteError::LegacyHashTooLarge { .. }) => {
                 Self::new(Kind::Internal, detail)

@@ -22,8 +22,14 @@ use crate::replica::{AcceptedWrite, IdempotentRequest, Replaces, TraceContext, W
 use crate::types::{Change, Key};
 
 /// Why the headers and parameters of a write can be refused.
-pub(super) const REFUSALS: &[Kind] =
-    &[Kind::NotSupported, Kind::BadHeader, Kind::BadParameter, Kind::ContextNeeded, Kind::TooManyAcks];
+pub(super) const REFUSALS: &[Kind] = &[
+    Kind::NotSupported,
+    Kind::BadHeader,
+    Kind::BadParameter,
+    Kind::ContextNeeded,
+    Kind::TooManyAcks,
+    Kind::CollectionTooLarge,
+];
 
 const MAX_DOT_CHARS: usize = 48;
 

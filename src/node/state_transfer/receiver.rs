@@ -234,7 +234,7 @@ impl TransferReceiver {
                 tracing::info!(peer = %sender, keys, "a state transfer begins, to replace damaged keys");
             }
             MergeBase::State => {
-                tracing::info!(peer = %sender, keys, "a state transfer begins: this node lacks ops that are not in the peer's log, or that don't fit on its own disk");
+                tracing::info!(peer = %sender, keys, "a state transfer begins: this node lacks ops that are not in the peer's log, or that don't fit on its own disk or in its memory");
             }
         }
         let lacked = (basis == MergeBase::State).then(|| vector.clone());

@@ -157,6 +157,12 @@ pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
     let (key, ranks) = (call.key()?, Ranks::take(call)?);
+    if call.session.unfinished.is_none() {
+        let kept = ranks.within(call.keys.len(&key, List)?);
+        if call.keys.trim_in_bulk(&key, kept)? {
+            return Ok(OK);
+        }
+    }
     let outside = |length| {
         let kept = ranks.within(length);
         [0..kept.start, kept.end..length]

@@ -7,14 +7,13 @@ use indexmap::IndexMap;
 
 use super::engine::CommitChanges;
 use super::generation::{FileRemover, KeyStore};
-use super::indexes::IndexChanges;
 use super::state_transfer::StateBuilder;
 use super::value_file_gc::ValueFileGc;
 use super::value_files::{self, NewPointers};
-use super::{DiskOptions, elements, record};
+use super::{DiskOptions, record};
 use crate::causality::{Ancestry, VersionVector};
 use crate::format::base::Base;
-use crate::replica::{Append, Checkpoint, InstalledState, KeyUpdate};
+use crate::replica::{Append, Checkpoint, InstalledState};
 use crate::storage::oplog::{Appender, OpLog};
 use crate::storage::{CommitBatch, StorageError};
 
@@ -140,19 +139,17 @@ fn change<'a>(
     correct_removals(keys, checkpoint.position)?;
     // If several ops write a key, only its last state counts.
     let mut states = IndexMap::<&str, _, _>::with_capacity_and_hasher(batch.entry_count(), RandomState::default());
-    let (mut elements, mut records) = (Vec::new(), Vec::new());
-    let mut indexes = IndexChanges::default();
-    for Append { op, states: after, .. } in &batch.appends {
-        for KeyUpdate { key, before, siblings, elements: changed, .. } in after {
-            indexes.note(key, *before, siblings.summary());
-            states.insert(key, siblings);
-            if !changed.is_empty() {
-                keys.small_collections.replace(key, checkpoint.position, None);
-                elements.extend(changed.iter().map(|(name, record)| (elements::engine_key(key, name), record)));
+    let mut changes = CommitChanges { pointers, ..CommitChanges::default() };
+    for Append { op, states: updates, .. } in &batch.appends {
+        for update in updates {
+            changes.note(update);
+            states.insert(&update.key, &update.siblings);
+            if !update.elements.is_empty() || !update.removals.is_empty() {
+                keys.small_collections.replace(&update.key, checkpoint.position, None);
             }
         }
         if !op.parents.is_empty() {
-            records.push(record::ancestry(op.dot.origin, &op.parents));
+            changes.records.push(record::ancestry(op.dot.origin, &op.parents));
         }
     }
     for (key, siblings) in &states {
@@ -160,10 +157,8 @@ fn change<'a>(
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);
-    keys.empty_ranges.written(checkpoint.position, indexes.removals());
-    keys.empty_ranges
-        .written(checkpoint.position, elements.iter().filter(|(_, it)| !it.is_empty()).map(|(key, _)| key));
-    keys.engine().write(CommitChanges { states: states.into_iter().collect(), elements, indexes, pointers, records })
+    keys.empty_ranges.written(checkpoint.position, changes.indexes.removals());
+    keys.engine().write(CommitChanges { states: states.into_iter().collect(), ..changes })
 }
 
 fn correct_removals(keys: &KeyStore, position: u64) -> Result<(), StorageError> {

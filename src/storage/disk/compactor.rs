@@ -18,10 +18,10 @@ use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree};
 
 use super::directory;
-use super::engine::table_error;
 use super::read_versions::ReadVersions;
 use super::record::Section;
 use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
+use super::tree_reader::table_error;
 use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;

@@ -1,5 +1,6 @@
 //! Ranges of keys that hold nothing but tombstones, as a queue leaves them. A [`Listing`] that took long to cross such a range
-//! records it. Later listings read around it, in both directions. A write into the range cuts it.
+//! records it. Later listings read around it, in both directions. A write into the range cuts it. A bulk removal records
+//! its ranges at once.
 //!
 //! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
 
@@ -11,19 +12,33 @@ use std::time::{Duration, Instant};
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// When there are more ranges, the half that was recorded earliest is dropped.
+/// When there are more ranges, the half that saves least is dropped: by removed records, then by age.
 const MAX_RANGES: usize = 1_024;
+
+/// Skipping a range takes about as long as reading so many records. A range with more stays whole when writes cut it.
+const MIN_REMOVED: u64 = 256;
+
+/// So long after a bulk removal, compaction has usually dropped its records. The many small pieces of its ranges then only slow
+/// listings down, and are forgotten.
+const PIECES_KEPT: Duration = Duration::from_secs(300);
+const SMALL_PIECE_RECORDS: u64 = 65_536;
 
 /// A listing records ranges only before so many of its first keys, which spares a long one the readings of the clock.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
 
-#[derive(Default)]
 pub(super) struct EmptyRanges(Mutex<RangeState>);
+
+impl Default for EmptyRanges {
+    fn default() -> Self {
+        Self::with_limit(MAX_RANGES)
+    }
+}
 
 #[derive(Default)]
 struct RangeState {
+    max_ranges: usize,
     /// The position of the last commit.
     position: u64,
     /// By their first key. They don't overlap.
@@ -31,6 +46,7 @@ struct RangeState {
     /// The listings that may record a range, by id.
     listings: BTreeMap<u64, RecordingListing>,
     next_listing: u64,
+    forgets_pieces_at: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -40,6 +56,8 @@ struct EmptyRange {
     /// The range is empty in all snapshots from this position on.
     since: u64,
     keeps: KeptPart,
+    /// About how many records bulk removals took from it.
+    removed: u64,
 }
 
 /// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
@@ -67,7 +85,11 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 
 impl RangeState {
     /// Records a range, merged with those that it overlaps or adjoins.
-    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64) {
+    fn record(&mut self, keys: Keys, since: u64) {
+        self.record_removed(keys, since, 0);
+    }
+
+    fn record_removed(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64) {
         if start >= end {
             return;
         }
@@ -84,13 +106,9 @@ impl RangeState {
             && let Some(other) = self.ranges.remove(&neighbour)
         {
             (end, since) = (end.max(other.end), since.max(other.since));
+            removed = removed.max(other.removed);
         }
-        if self.ranges.len() >= MAX_RANGES {
-            let mut ages: Vec<_> = self.ranges.values().map(|range| range.since).collect();
-            let median = *ages.select_nth_unstable(MAX_RANGES / 2).1;
-            self.ranges.retain(|_, range| range.since > median);
-        }
-        self.ranges.insert(start, EmptyRange { end, since, keeps: KeptPart::Both });
+        self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed });
     }
 
     /// Takes a written key out of the range that has it.
@@ -98,12 +116,26 @@ impl RangeState {
         let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
         let Some((start, range)) = around.map(|(start, range)| (start.clone(), range.clone())) else { return };
         self.ranges.remove(&start);
+        let removed = range.removed.div_ceil(2);
+        let (lower, upper) = match removed {
+            MIN_REMOVED.. => (KeptPart::Both, KeptPart::Both),
+            _ => (KeptPart::Lower, KeptPart::Upper),
+        };
         if range.keeps != KeptPart::Upper && *start < *key {
-            self.ranges.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: KeptPart::Lower });
+            self.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: lower, removed });
         }
         if range.keeps != KeptPart::Lower && successor(key) < range.end {
-            self.ranges.insert(successor(key), EmptyRange { keeps: KeptPart::Upper, ..range });
+            self.insert(successor(key), EmptyRange { keeps: upper, removed, ..range });
         }
+    }
+
+    fn insert(&mut self, start: Vec<u8>, range: EmptyRange) {
+        if self.ranges.len() >= self.max_ranges {
+            let mut worth: Vec<_> = self.ranges.values().map(|range| (range.removed, range.since)).collect();
+            let median = *worth.select_nth_unstable(self.max_ranges / 2).1;
+            self.ranges.retain(|_, range| (range.removed, range.since) > median);
+        }
+        self.ranges.insert(start, range);
     }
 
     /// Takes the first part off `rest` that the snapshot at `position` may have keys in. Also returns whether it skipped a range.
@@ -140,6 +172,19 @@ impl RangeState {
 }
 
 impl EmptyRanges {
+    pub(super) fn with_limit(max_ranges: usize) -> Self {
+        Self(RangeState { max_ranges, ..RangeState::default() }.into())
+    }
+
+    /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
+    pub(super) fn removed(&self, position: u64, keys: Keys, records: u64) {
+        if records >= MIN_REMOVED {
+            let mut state = self.lock();
+            state.record_removed(keys, position, records);
+            state.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
+        }
+    }
+
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
     pub(super) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         let mut state = self.lock();
@@ -189,6 +234,9 @@ struct Recording {
 impl<R, I> Listing<R, I> {
     pub(super) fn new(ranges: Arc<EmptyRanges>, keys: Keys, is_reverse: bool, position: u64, read: R) -> Self {
         let mut state = ranges.lock();
+        if state.forgets_pieces_at.take_if(|at| *at <= Instant::now()).is_some() {
+            state.ranges.retain(|_, range| !(1..SMALL_PIECE_RECORDS).contains(&std::mem::take(&mut range.removed)));
+        }
         let recording = (state.position <= position).then(|| {
             let id = state.next_listing;
             state.next_listing += 1;

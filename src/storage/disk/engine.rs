@@ -4,52 +4,54 @@
 //! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
 //! checkpoint names that commit.
 
-use std::cmp::Ordering;
-use std::io;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use itertools::{EitherOrBoth, Itertools};
 use lsm_tree::config::{
     BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
     RestartIntervalPolicy,
 };
-use lsm_tree::{
-    AbstractTree, AnyTree, Cache, Config, DescriptorTable, Guard, SeqNo, SequenceNumberCounter, UserKey, UserValue,
-};
+use lsm_tree::{AbstractTree, Cache, Config, DescriptorTable, SeqNo, SequenceNumberCounter, UserValue};
 
 use super::DiskOptions;
 use super::compactor::{Compactor, SealedBuffer};
 use super::directory::LockedDirectory;
+use super::elements::gc::SweepQueue;
+use super::empty_ranges::EmptyRanges;
 use super::indexes::IndexChanges;
 use super::read_versions::{ReadVersion, ReadVersions};
 use super::record::{self, RecordKey, RecordRange};
 use super::tables;
+use super::tree_reader::{Records, TreeReader, engine_error};
 use super::value_files::{FileUsage, NewPointers, ValueFiles};
-use super::write_buffer::{BufferedValue, WriteBuffer};
+use super::write_buffer::WriteBuffer;
 use crate::causality::Ancestry;
 use crate::format;
-use crate::replica::Checkpoint;
+use crate::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
 use crate::types::Siblings;
 
 const MAX_OPEN_FILES: usize = 256;
+/// A gap takes at most 1.2 KB.
+const MAX_ELEMENT_GAPS: usize = 8_192;
 
 pub(super) struct Engine {
     // Dropped first: that ends the threads that use the tree.
     pub(super) compactor: Compactor,
-    tree: AnyTree,
+    pub(super) reader: Arc<TreeReader>,
     /// The sequence number of the next write. Compactions take numbers from it, too.
     seqno: SequenceNumberCounter,
-    versions: ReadVersions,
+    pub(super) versions: ReadVersions,
+    /// The ranges of elements that have no values, by sequence numbers.
+    pub(super) element_gaps: Arc<EmptyRanges>,
+    pub(super) sweeps: SweepQueue,
     write_buffer_bytes: u64,
     /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
     pointed_bytes: AtomicU64,
     pub(super) files: ValueFiles,
-    damage: DamageTracker,
     /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
     pub(super) directory: Arc<LockedDirectory>,
 }
@@ -58,12 +60,24 @@ pub(super) struct Engine {
 pub(super) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
-    /// The same for elements, each by its [key in the engine](RecordKey::Element).
-    pub(super) elements: Vec<(Vec<u8>, &'a Siblings)>,
+    /// In the order of their ops.
+    pub(super) elements: Vec<(&'a str, &'a [RecordChange])>,
+    pub(super) removals: Vec<(&'a str, &'a AppliedRemoval)>,
     pub(super) indexes: IndexChanges,
     pub(super) pointers: NewPointers<'a>,
     /// Other records; `None` removes one.
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl<'a> CommitChanges<'a> {
+    /// Adds all of an update but the state of its key.
+    pub(super) fn note(&mut self, KeyUpdate { key, before, siblings, removals, elements, .. }: &'a KeyUpdate) {
+        self.indexes.note(key, *before, siblings.summary());
+        self.removals.extend(removals.iter().map(|removal| (&**key, removal)));
+        if !elements.is_empty() {
+            self.elements.push((key, elements));
+        }
+    }
 }
 
 /// One write to the engine.
@@ -74,13 +88,16 @@ pub(super) struct EngineWrite {
 }
 
 impl EngineWrite {
+    /// Returns the sequence number of the first read version that has the write.
+    pub(super) fn visible_from(&self) -> SeqNo {
+        self.seqno + 1
+    }
+
     /// `None` removes the record.
     pub(super) fn put(&self, key: &[u8], value: Option<&[u8]>) {
         self.before.buffers[0].put(key, value, self.seqno);
     }
 }
-
-pub(super) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
 impl Engine {
     /// Opens the tree in a directory, or creates an empty one.
@@ -101,8 +118,19 @@ impl Engine {
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
         let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::File)?, AtomicU64::new(0));
-        let engine =
-            Self { compactor, tree, seqno, versions, write_buffer_bytes, pointed_bytes, files, damage, directory };
+        let engine = Self {
+            compactor,
+            reader: TreeReader { tree, damage }.into(),
+            seqno,
+            versions,
+            element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
+            sweeps: SweepQueue::default(),
+            write_buffer_bytes,
+            pointed_bytes,
+            files,
+            directory,
+        };
+        engine.recover_sweeps()?;
         if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
             engine.files.restore(&saved)?;
         }
@@ -117,7 +145,10 @@ impl Engine {
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
     /// Writes must not overlap. After an error, none may follow.
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
-        let CommitChanges { states, elements, indexes, pointers, records } = changes;
+        let CommitChanges { states, elements, removals, indexes, pointers, records } = changes;
+        if !removals.is_empty() {
+            self.begin_format_9();
+        }
         let write = self.begin_write();
         for (key, siblings) in states {
             if indexes.may_be_out_of_line(key) {
@@ -127,9 +158,8 @@ impl Engine {
                 write.put(&RecordKey::Siblings(key).encode(), record.as_deref());
             }
         }
-        for (key, siblings) in elements {
-            write.put(&key, (!siblings.is_empty()).then(|| format::siblings::encode(siblings)).as_deref());
-        }
+        self.put_removals(&write, &removals);
+        self.put_elements(&write, &elements);
         for (key, value) in indexes.records().into_iter().chain(records) {
             write.put(&key, value.as_deref());
         }
@@ -149,11 +179,16 @@ impl Engine {
 
     /// Returns the last write that all readers see, and that a restart finds in the tables.
     pub(super) fn settled(&self) -> SeqNo {
-        self.versions.oldest_needed().min(self.tree.get_highest_persisted_seqno().unwrap_or(0))
+        self.versions.oldest_needed().min(self.reader.tree.get_highest_persisted_seqno().unwrap_or(0))
     }
 
     pub(super) fn begin_write(&self) -> EngineWrite {
         EngineWrite { before: self.now(), seqno: self.seqno.next() }
+    }
+
+    /// Returns a number that no record has, also after a restart: the checkpoint of each table has a higher one.
+    pub(super) fn unique_number(&self) -> u64 {
+        self.seqno.next()
     }
 
     /// Returns the buffer that takes writes.
@@ -207,7 +242,7 @@ impl Engine {
     /// Returns the bytes of the tables, of the write buffers and of the values in value files.
     pub(super) fn bytes(&self) -> u64 {
         let buffered: u64 = self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum();
-        self.tree.disk_space() + buffered + self.files.used_bytes()
+        self.reader.tree.disk_space() + buffered + self.files.used_bytes()
     }
 
     /// Writes a record to a table as it is.
@@ -219,54 +254,29 @@ impl Engine {
     }
 
     pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
-        match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
-            Some(value) => Ok(value),
-            None => {
-                self.track_damage(self.tree.get(key, version.seqno).map_err(|error| table_error(&self.tree, error)))
-            }
-        }
+        self.reader.get(version, key)
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
-        self.damage.track_damage(outcome)
+        self.reader.damage.track_damage(outcome)
     }
 
     /// Whether some of the keys are known to be damaged.
     pub(super) fn is_damaged(&self) -> bool {
-        self.damage.is_damaged()
+        self.reader.damage.is_damaged()
     }
 
     /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
     pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>) -> Records {
-        self.directed_range(version, range, false)
-    }
-
-    pub(super) fn directed_range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
-        if range.is_empty() {
-            return Box::new(std::iter::empty());
-        }
-        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
-        let start = match range.start.split_at_checked(u16::MAX.into()) {
-            Some((key, [_, ..])) => Bound::Excluded(key),
-            _ => Bound::Included(range.start),
-        };
-        let (damage, tree) = (self.damage.clone(), self.tree.clone());
-        let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
-        let stored = stored
-            .map(move |record| damage.track_damage(record.into_inner().map_err(|error| table_error(&tree, error))));
-        let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
-        version.buffers.iter().rev().fold(stored, |older, buffer| {
-            let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
-            overlay(older, newer, is_reverse)
-        })
+        self.reader.range(version, range, false)
     }
 
     /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
     /// store.
     pub(super) fn checkpoint(&self, version: &ReadVersion) -> Result<Checkpoint, StorageError> {
         let Some(bytes) = self.get(version, &RecordKey::Checkpoint.encode())? else {
-            return if self.tree.table_count() == 0 {
+            return if self.reader.tree.table_count() == 0 {
                 Ok(Checkpoint::default())
             } else {
                 Err(StorageError::damaged("the store", "it has no checkpoint"))
@@ -290,21 +300,6 @@ impl Engine {
     }
 }
 
-/// Merges two sorted series of records. If both have a key, the newer one counts.
-fn overlay(
-    older: Records,
-    newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static,
-    is_reverse: bool,
-) -> Records {
-    let order = move |old: &UserKey, new: &UserKey| if is_reverse { new.cmp(old) } else { old.cmp(new) };
-    let merged =
-        older.merge_join_by(newer, move |old, (key, _)| old.as_ref().map_or(Ordering::Less, |old| order(&old.0, key)));
-    Box::new(merged.filter_map(|record| match record {
-        EitherOrBoth::Left(old) => Some(old),
-        EitherOrBoth::Right((key, value)) | EitherOrBoth::Both(_, (key, value)) => Some(Ok((key, value?))),
-    }))
-}
-
 /// Settings for the small tables that a node's keys need. Indexes and filters that stay in memory (about 3 bytes a key)
 /// and short restart intervals each make reads a few percent faster.
 fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
@@ -322,21 +317,4 @@ fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> C
             bloom(BloomConstructionPolicy::FalsePositiveRate(0.0001)),
             bloom(BloomConstructionPolicy::BitsPerKey(10.0)),
         ]))
-}
-
-pub(super) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageError {
-    engine_error(&tree.tree_config().path, error)
-}
-
-/// Converts an error of the engine in a directory. It does not say which file it concerns.
-fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
-    match error {
-        // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.
-        lsm_tree::Error::Io(error)
-            if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData) =>
-        {
-            StorageError::File(tables::name_file(keys, error))
-        }
-        other => StorageError::damaged(format!("a file in {}", keys.display()), other),
-    }
 }

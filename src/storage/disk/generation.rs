@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 
 use super::DiskOptions;
 use super::directory::LockedDirectory;
-use super::elements::SmallCollection;
+use super::elements::small::SmallCollection;
 use super::empty_ranges::EmptyRanges;
 use super::engine::Engine;
 use super::hot_keys::HotKeyCache;

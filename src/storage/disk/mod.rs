@@ -41,6 +41,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod tree_reader;
 mod value_file_gc;
 mod value_files;
 mod write_buffer;
@@ -74,7 +75,7 @@ use super::{
 };
 use crate::causality::VersionVector;
 use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use crate::types::{ElementRecords, Name, NameRange, Siblings};
+use crate::types::{CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -391,5 +392,9 @@ impl KeyStates for DiskStorage {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
         Box::new(self.shared.published.load().element_records(key, range).map(|record| Ok(record?)))
+    }
+
+    fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.shared.published.load().element_records_with(need, key, kind)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use lsm_tree::{SeqNo, SequenceNumberCounter};
 
+use super::elements::masks::ElementState;
 use super::write_buffer::WriteBuffer;
 use crate::storage::holds::{Hold, Holds};
 
@@ -16,6 +17,7 @@ pub(super) struct ReadVersions {
     holds: Holds,
     /// The write buffers that are not flushed, the newest first.
     buffers: Arc<ArcSwap<Vec<Arc<WriteBuffer>>>>,
+    elements: Arc<ArcSwap<ElementState>>,
 }
 
 /// A state of the engine: all writes with lower sequence numbers. It stays readable for as long as it is held.
@@ -24,12 +26,13 @@ pub(super) struct ReadVersion {
     pub(super) seqno: SeqNo,
     /// The newest first. They take precedence over the tables.
     pub(super) buffers: Arc<Vec<Arc<WriteBuffer>>>,
+    pub(super) elements: Arc<ElementState>,
     _hold: Hold,
 }
 
 impl ReadVersions {
     pub(super) fn new(next: SequenceNumberCounter) -> Self {
-        Self { next, holds: Holds::default(), buffers: Arc::default() }
+        Self { next, holds: Holds::default(), buffers: Arc::default(), elements: Arc::default() }
     }
 
     pub(super) fn add_buffer(&self, newest: WriteBuffer) {
@@ -52,12 +55,23 @@ impl ReadVersions {
         self.buffers.rcu(|buffers| buffers[..buffers.len() - 1].to_vec());
     }
 
+    pub(super) fn elements(&self) -> Arc<ElementState> {
+        self.elements.load_full()
+    }
+
+    /// Changes what later read versions know of the elements. Calls must not overlap.
+    pub(super) fn change_elements(&self, change: impl FnOnce(&mut ElementState)) {
+        let mut state = ElementState::clone(&self.elements.load());
+        change(&mut state);
+        self.elements.store(state.into());
+    }
+
     /// Holds the state after the last write.
     pub(super) fn now(&self) -> ReadVersion {
         // The buffers come first: if one is gone, the sequence number is late enough to see its table.
         let buffers = self.buffers.load_full();
         let hold = self.holds.hold(|| self.next.get());
-        ReadVersion { seqno: hold.position, buffers, _hold: hold }
+        ReadVersion { seqno: hold.position, buffers, elements: self.elements(), _hold: hold }
     }
 
     /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::ops::Bound;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -10,14 +9,14 @@ use crate::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::storage::StorageError;
-use crate::types::{NameRange, Removal};
+use crate::types::Removal;
 
 /// Every kind of record, in the order of their keys. A key is a [tag](Self::tag), then the fields; numbers are big endian.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RecordKey<'a> {
     /// Holds the siblings of a client's key.
     Siblings(&'a str),
-    /// Holds the siblings of an element of a client's key, by the bytes of its name. A long key is encoded as its hash.
+    /// Belongs to an [element](super::elements::layout) of a client's key. A long key is encoded as its hash.
     Element(&'a str, &'a [u8]),
     /// Says that a client's key has more than one value. Holds nothing.
     Conflict(&'a str),
@@ -27,8 +26,12 @@ pub(super) enum RecordKey<'a> {
     Checkpoint,
     /// Holds the usage of all [value files](super::value_files).
     FileUsage,
+    /// Says that writes of elements follow format 9. Holds nothing.
+    Layout,
     /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
     Removal(Removal, &'a str),
+    /// Holds an unfinished [sweep](super::elements::gc), by its id.
+    Sweep(u64),
     /// Fills a block of a table. Without it, the records before it would share a block with a large value.
     Padding,
     /// Holds the out-of-line value that an op wrote to a client's key.
@@ -41,6 +44,7 @@ const AFTER_CLIENTS: &[u8] = &[0xfd];
 const END_OF_KEY: u8 = 0xff;
 const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
+const SWEEP_TAG: &[u8] = b"\xffsweep/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
 impl<'a> RecordKey<'a> {
@@ -57,6 +61,8 @@ impl<'a> RecordKey<'a> {
             Self::FileUsage => b"\xfffiles",
             Self::Removal(Removal { waits_for_all: false, .. }, _) => b"\xffremoval/",
             Self::Removal(Removal { waits_for_all: true, .. }, _) => b"\xffremoval-all/",
+            Self::Layout => b"\xfflayout",
+            Self::Sweep(_) => SWEEP_TAG,
             Self::Padding => b"\xffvalue",
             Self::Value(..) => VALUE_TAG,
         }
@@ -75,7 +81,8 @@ impl<'a> RecordKey<'a> {
             Self::Element(key, name) => [tag, key.as_bytes(), &[END_OF_KEY], name].concat().into(),
             Self::Conflict(key) => [tag, key.as_bytes()].concat().into(),
             Self::Ancestry(origin) => [tag, &pair(origin.node, origin.incarnation.0)].concat().into(),
-            Self::Checkpoint | Self::FileUsage | Self::Padding => tag.into(),
+            Self::Checkpoint | Self::FileUsage | Self::Layout | Self::Padding => tag.into(),
+            Self::Sweep(id) => [tag, &id.to_be_bytes()].concat().into(),
             Self::Removal(Removal { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
             }
@@ -86,8 +93,10 @@ impl<'a> RecordKey<'a> {
     }
 }
 
-fn pair(node: NodeId, number: u64) -> [u8; 12] {
-    let mut bytes = [0; 12];
+pub(super) const PAIR_BYTES: usize = 12;
+
+pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
+    let mut bytes = [0; PAIR_BYTES];
     bytes[..4].copy_from_slice(&node.0.to_be_bytes());
     bytes[4..].copy_from_slice(&number.to_be_bytes());
     bytes
@@ -128,6 +137,19 @@ pub(super) fn read_ancestry_key(key: &[u8]) -> Result<Origin, StorageError> {
     origin().ok_or_else(|| StorageError::damaged("the ancestry", "a key in it is not an origin"))
 }
 
+/// Decodes a key of [`RecordRange::sweeps`].
+pub(super) fn read_sweep_key(key: &[u8]) -> Result<u64, StorageError> {
+    let id = key.strip_prefix(SWEEP_TAG).and_then(|id| id.try_into().ok());
+    id.map(u64::from_be_bytes).ok_or_else(|| StorageError::damaged("a sweep", "its key is not a number"))
+}
+
+/// Returns the part of an [`Element`](RecordKey::Element) key that stands for the client's key.
+pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
+    let end = memchr::memchr(END_OF_KEY, key)?;
+    let hash_bytes = if end == AFTER_CLIENTS.len() { blake3::OUT_LEN } else { 0 };
+    key.get(..=end + hash_bytes)
+}
+
 pub(super) struct RecordRange {
     pub(super) first: Vec<u8>,
     /// The first key after the range.
@@ -139,19 +161,13 @@ impl RecordRange {
         Self { first: ANCESTRY_TAG.into(), end: RecordKey::Checkpoint.tag().into() }
     }
 
-    pub(super) fn elements(key: &str, names: &NameRange) -> Self {
-        let at = |name: &[u8], more: &[u8]| [&RecordKey::Element(key, name).encode(), more].concat();
-        let first = match &names.start {
-            Bound::Included(name) => at(name.as_bytes(), &[]),
-            Bound::Excluded(name) => at(name.as_bytes(), &[0]),
-            Bound::Unbounded => at(&[], &[]),
-        };
-        let end = match &names.end {
-            Bound::Included(name) => at(name.as_bytes(), &[0]),
-            Bound::Excluded(name) => at(name.as_bytes(), &[]),
-            Bound::Unbounded => at(&[u8::MAX], &[]),
-        };
-        Self { first, end }
+    /// The records of all keys' elements.
+    pub(super) fn elements() -> Self {
+        Self { first: AFTER_CLIENTS.into(), end: RecordKey::Conflict("").tag().into() }
+    }
+
+    pub(super) fn sweeps() -> Self {
+        Self { first: SWEEP_TAG.into(), end: RecordKey::Sweep(u64::MAX).encode().into() }
     }
 
     /// The removals that have the writer of `through`, and are not later.
@@ -190,7 +206,7 @@ mod tests {
         let for_all = [b"\xffremoval-all", &removal[b"\xffremoval".len()..]].concat();
         let long = "k".repeat(257);
         let hashed = [b"\xfd\xff", &blake3::hash(long.as_bytes()).as_bytes()[..], b"\x02f"].concat();
-        let golden: [(RecordKey, &[u8]); 10] = [
+        let golden: [(RecordKey, &[u8]); 12] = [
             (RecordKey::Siblings("k"), b"k"),
             (RecordKey::Conflict("k"), b"\xfek"),
             (RecordKey::Ancestry(origin), b"\xffancestry/\0\0\0\x01\0\0\0\0\0\0\0\x02"),
@@ -201,6 +217,8 @@ mod tests {
             (RecordKey::Removal(due(true), "k"), &for_all),
             (RecordKey::Element("k", b"\x02f"), b"\xfdk\xff\x02f"),
             (RecordKey::Element(&long, b"\x02f"), &hashed),
+            (RecordKey::Layout, b"\xfflayout"),
+            (RecordKey::Sweep(2), b"\xffsweep/\0\0\0\0\0\0\0\x02"),
         ];
         for (key, bytes) in golden {
             assert_eq!(key.encode(), bytes, "{key:?}");

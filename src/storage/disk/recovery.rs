@@ -11,7 +11,7 @@ use super::engine::Engine;
 use super::replayed::ReplayedChanges;
 use crate::causality::{Hlc, VersionVector, WallMs};
 use crate::format;
-use crate::replica::{IDEMPOTENCY_TTL_MS, KeyedOps, Recovered};
+use crate::replica::{IDEMPOTENCY_TTL_MS, KeptBytes, KeyBefore, KeyedOps, Recovered};
 use crate::storage::StorageError;
 use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 
@@ -73,9 +73,12 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
         if position <= self.after {
             return Ok(());
         }
-        self.redo
-            .op(&op, |entry, siblings, elements| siblings.apply_entry(op.dot, op.hlc, position, entry, elements))?;
         let Recovered { checkpoint, ancestry, .. } = &mut self.recovered;
+        // The node has applied the op to the same records before, within its limit.
+        let mut kept = KeptBytes::at_most(usize::MAX);
+        self.redo.op(&op, |entry, records| {
+            Ok(KeyBefore::read(entry, records, ancestry, &mut kept)?.apply(&op, position, entry))
+        })?;
         ancestry.insert(op.dot.origin, &op.parents);
         ancestry.advance(&mut checkpoint.vector, op.dot);
         Ok(())

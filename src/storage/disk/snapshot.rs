@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
-use super::elements::{SMALL_RECORDS, SmallCollection};
+use super::elements::small::{SMALL_RECORDS, SmallCollection};
 use super::empty_ranges::Listing;
 use super::engine::Engine;
 use super::generation::KeyStore;
@@ -19,7 +19,8 @@ use crate::format;
 use crate::replica::Checkpoint;
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
 use crate::types::{
-    Address, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, StringDigest, Unreadable,
+    Address, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup, Removal,
+    ResetNeed, Siblings, StringDigest, Unreadable,
 };
 
 #[derive(Clone)]
@@ -76,26 +77,40 @@ impl DiskSnapshot {
         key: &str,
         names: &NameRange,
     ) -> impl Iterator<Item = Result<(Name, Siblings), StorageError>> + use<> {
-        let (range, start_of_name) = (RecordRange::elements(key, names), RecordKey::Element(key, &[]).encode().len());
-        let (key, keys) = (Key::from(key), self.keys.clone());
-        self.listing(range, names.is_reverse).map(move |record| {
-            let (address, value) = record?;
-            keys.engine().decode_element(&key, &address[start_of_name..], &value)
+        self.holding(self.engine().elements(&self.version, key, names))
+    }
+
+    pub(super) fn element_records_with(
+        &self,
+        need: ResetNeed,
+        key: &str,
+        kind: CollectionType,
+    ) -> ElementRecords<'static> {
+        Box::new(self.holding(self.engine().elements_with(&self.version, need, key, kind)).map(|record| Ok(record?)))
+    }
+
+    /// Keeps the files of this generation for as long as an iterator reads them.
+    fn holding<I: Iterator>(&self, records: I) -> impl Iterator<Item = I::Item> + use<I> {
+        let keys = self.keys.clone();
+        records.inspect(move |_| {
+            let _held = &keys;
         })
     }
 
-    /// Returns all records of a key's elements if they are few, and caches them.
+    /// Returns all records of a key's elements if they are a few values of one type, and caches them.
     fn small_collection(&self, key: &str) -> Result<Option<SmallCollection>, StorageError> {
         if let Some(cached) = self.keys.small_collections.get(key, self.position) {
             return Ok(Some(cached));
         }
         let tally = self.uncached_in_line(key)?.tally;
         let count = tally.records();
+        let Some(kind) = tally.groups().first().map(|group| group.kind) else { return Ok(None) };
+        let has_values = |group: &RecordGroup| group.kind == kind && matches!(group.class, RecordClass::Live(_));
         // Lists and sorted sets are read in parts, and may have many deleted records between the others.
-        if count > SMALL_RECORDS || tally.groups().iter().any(|group| group.kind.is_ordered()) {
+        if count > SMALL_RECORDS || kind.is_ordered() || !tally.groups().iter().all(has_values) {
             return Ok(None);
         }
-        let small = SmallCollection::read(self.element_records(key, &NameRange::all()).take(count as usize))?;
+        let small = SmallCollection::read(self.element_records(key, &NameRange::of(kind)).take(count as usize))?;
         Ok(small.inspect(|small| self.keys.small_collections.keep(key, self.position, small)))
     }
 
@@ -140,18 +155,17 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        wanted.map(|range| self.listing(range, false)).into_iter().flatten()
+        wanted.map(|range| self.listing(range)).into_iter().flatten()
     }
 
     fn listing(
         &self,
         RecordRange { first, end }: RecordRange,
-        is_reverse: bool,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
         // The engine keeps what an iterator reads only while its read version is held.
         let (keys, version) = (self.keys.clone(), self.version.clone());
-        let read = move |range: Range<&[u8]>| keys.engine().directed_range(&version, range, is_reverse);
-        Listing::new(self.keys.empty_ranges.clone(), first..end, is_reverse, self.position, read)
+        let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);
+        Listing::new(self.keys.empty_ranges.clone(), first..end, false, self.position, read)
     }
 }
 

@@ -1,9 +1,13 @@
 //! What a node asks and tells its store in order to get disk space back.
 
+use std::sync::Arc;
+
 use super::DiskStorage;
 use super::commits::{CommitState, base};
+use super::elements::gc::SweepStep;
 use crate::causality::VersionVector;
 use crate::storage::StorageError;
+use crate::types::MinProtocol;
 
 impl DiskStorage {
     /// Whether a [trim](crate::storage::Storage::trim) would free space even if no section of the log can be dropped.
@@ -11,6 +15,48 @@ impl DiskStorage {
         let published = self.shared.published.load();
         let engine = published.engine();
         published.reads_old_tables() || engine.wants_flush() || !engine.sparse_files(self.log_start()).is_empty()
+    }
+
+    /// Raises the directory to format 9, and plans the sweep that migrates its elements.
+    pub fn migrate_elements(&self) -> Result<(), StorageError> {
+        if self.shared.published.load().engine().has_begun_format_9() {
+            return Ok(());
+        }
+        let commits = self.lock_commits()?;
+        self.generations.directory.allow(MinProtocol::V5).map_err(StorageError::File)?;
+        commits.keys.engine().begin_format_9();
+        self.publish(&commits);
+        Ok(())
+    }
+
+    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, and one for a migration.
+    pub fn sweeps(&self) -> usize {
+        self.shared.published.load().engine().sweeps.len()
+    }
+
+    /// Takes one step of a sweep. Returns `false` if there is none, or the disk has no room for it. Commits wait only for a
+    /// small part of the step. Calls must not overlap.
+    pub fn sweep(&self) -> Result<bool, StorageError> {
+        let commits = self.lock_commits()?;
+        let keys = commits.keys.clone();
+        let engine = keys.engine();
+        let Some(mut step) = SweepStep::begin(engine) else { return Ok(false) };
+        drop(commits);
+        engine.compactor.wait_for_room()?;
+        if !engine.has_room_to_flush() {
+            return Ok(false);
+        }
+        step.search(engine)?;
+        let commits = self.lock_commits()?;
+        // A peer's state may have replaced these keys meanwhile.
+        if Arc::ptr_eq(&keys, &commits.keys) {
+            step.finish(engine)?;
+            if engine.is_full() {
+                engine.seal_if_room(&commits.checkpoint);
+            }
+            self.publish(&commits);
+        }
+        Ok(true)
     }
 
     /// Sets whether the node refuses writes for lack of space. The store then rewrites much to free a little.

@@ -10,7 +10,6 @@ use std::sync::{Arc, MutexGuard};
 use arc_swap::ArcSwap;
 
 use super::CommitState;
-use super::elements;
 use super::engine::{CommitChanges, Engine};
 use super::generation::{Generation, Generations};
 use super::record;
@@ -18,15 +17,12 @@ use super::replayed::ReplayedChanges;
 use super::snapshot::DiskSnapshot;
 use crate::causality::VersionVector;
 use crate::format;
-use crate::replica::{Checkpoint, IncomingState, InstalledState};
+use crate::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
 use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
-use crate::types::{Address, KeySummary, Siblings};
+use crate::types::{Address, Key, KeySummary, MinProtocol, Siblings};
 
-/// Keys that are written to the engine at once.
-const MAX_KEYS_PER_WRITE: usize = 1_024;
-
-/// Ops of the log that are read at once.
+/// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
 
 /// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
@@ -74,6 +70,9 @@ impl StateBuilder {
         let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
         let generation = generations.create(number)?;
+        if generations.directory.versions().held >= MinProtocol::V5 {
+            generation.engine().begin_format_9();
+        }
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
@@ -112,8 +111,14 @@ impl StateBuilder {
         for StoredOp { position, bytes, .. } in ops {
             let op = format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?;
             incoming.check_follows(&op)?;
-            redo.op(&op, |entry, siblings, elements| incoming.apply(*position, &op, entry, siblings, elements))?;
+            // If the op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
+            let mut kept = KeptBytes::at_most(KeptBytes::DEFAULT_LIMIT);
+            redo.op(&op, |entry, records| incoming.apply(*position, &op, entry, records, &mut kept))?;
             incoming.advance(&op);
+            if redo.is_large() {
+                redo.write()?;
+                seal_if_full(engine)?;
+            }
         }
         redo.write()?;
         seal_if_full(engine)
@@ -149,7 +154,7 @@ impl StateBuilder {
         let is_behind = |key: &Address| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.records_after(self.incoming.through())).into_iter().flatten();
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
-        let mut written = PendingKeys { engine: self.generation.engine(), states: Vec::new() };
+        let mut written = PendingKeys::new(self.generation.engine());
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
         written.write()
     }
@@ -175,28 +180,36 @@ impl StateBuilder {
 /// Records of the merged state that are not in the engine yet.
 struct PendingKeys<'a> {
     engine: &'a Engine,
-    states: Vec<(Address, Siblings)>,
+    states: Vec<(Key, Siblings)>,
+    elements: Vec<(Key, RecordChange)>,
+    bytes: usize,
 }
 
-impl PendingKeys<'_> {
-    fn add(&mut self, key: Address, siblings: Siblings) -> Result<(), StorageError> {
-        self.states.push((key, siblings));
-        if self.states.len() < MAX_KEYS_PER_WRITE { Ok(()) } else { self.write() }
+impl<'a> PendingKeys<'a> {
+    fn new(engine: &'a Engine) -> Self {
+        Self { engine, states: Vec::new(), elements: Vec::new(), bytes: 0 }
+    }
+
+    fn add(&mut self, Address { key, element }: Address, siblings: Siblings) -> Result<(), StorageError> {
+        self.bytes += siblings.size();
+        match element {
+            Some(name) => self.elements.push((key, (name, siblings).into())),
+            None => self.states.push((key, siblings)),
+        }
+        let is_full = self.states.len() + self.elements.len() >= BATCH.ops || self.bytes >= BATCH.bytes;
+        if is_full { self.write() } else { Ok(()) }
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
         let mut changes = CommitChanges::default();
-        for (Address { key, element }, siblings) in &self.states {
-            if let Some(name) = element {
-                changes.elements.push((elements::engine_key(key, name), siblings));
-            } else {
-                changes.indexes.note(key, KeySummary::default(), siblings.summary());
-                changes.states.push((key, siblings));
-            }
+        for (key, siblings) in &self.states {
+            changes.indexes.note(key, KeySummary::default(), siblings.summary());
+            changes.states.push((key, siblings));
         }
+        changes.elements.extend(self.elements.iter().map(|(key, change)| (&**key, std::slice::from_ref(change))));
         self.engine.compactor.wait_for_room()?;
         self.engine.write(changes)?;
-        self.states.clear();
+        *self = Self::new(self.engine);
         seal_if_full(self.engine)
     }
 }

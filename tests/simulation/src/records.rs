@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use causeway_protocol::format;
+use causeway_protocol::replica::{AppliedRemoval, KeyUpdate};
 use causeway_protocol::types::{Address, ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
 #[derive(Clone, Debug, Default)]
@@ -22,6 +23,28 @@ impl RecordStore {
             (Some(name), Some(stored)) => self.elements.entry(key.clone()).or_default().insert(name.clone(), stored),
             (Some(name), None) => self.elements.get_mut(key).and_then(|elements| elements.remove(name)),
         };
+    }
+
+    pub fn update(&mut self, KeyUpdate { key, siblings, removals, elements, .. }: &KeyUpdate) {
+        self.put(key, None, siblings);
+        for removal in removals {
+            self.remove(key, removal);
+        }
+        for change in elements {
+            self.put(key, Some(&change.name), &change.after);
+        }
+    }
+
+    /// Does at once what a real store does later. Like that, it trusts the extents, and never finds a value in a gap.
+    fn remove(&mut self, key: &Key, AppliedRemoval { mask, extents, gaps }: &AppliedRemoval) {
+        let Some(elements) = self.elements.get_mut(key) else { return };
+        elements.retain(|name, record| {
+            if extents.iter().any(|extent| extent.contains(name)) {
+                *record = mask.apply(name, record.clone());
+            }
+            let is_skipped = record.has_value() && gaps.iter().any(|gap| gap.names.contains(name));
+            !record.is_empty() && !is_skipped
+        });
     }
 
     pub fn is_empty(&self) -> bool {
@@ -57,6 +80,8 @@ impl KeyStates for RecordStore {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
         let selected = self.elements.get(key).map(|elements| range.select(elements)).into_iter().flatten();
+        let has_tombstones = range.has_tombstones;
+        let selected = selected.filter(move |(_, record)| has_tombstones || record.has_value());
         Box::new(selected.map(|(name, siblings)| Ok((name.clone(), siblings.clone()))))
     }
 }

@@ -9,11 +9,10 @@ use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector}
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
-    Append, Checkpoint, IncomingState, InstalledState, KeyUpdate, OpRange, PeerState, Recovered, View,
+    Append, Checkpoint, IncomingState, InstalledState, KeptBytes, OpRange, PeerState, Recovered, View,
 };
 use causeway_protocol::types::{
     Address, Change, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable,
-    score_index_changes,
 };
 
 use crate::Micros;
@@ -80,10 +79,7 @@ impl Volume {
             if !op.parents.is_empty() {
                 self.parents.insert(op.dot.origin, format::ancestry::encode(&op.parents));
             }
-            for KeyUpdate { key, siblings, elements, .. } in states {
-                self.records.put(key, None, siblings);
-                elements.iter().for_each(|(name, record)| self.records.put(key, Some(name), record));
-            }
+            states.iter().for_each(|update| self.records.update(update));
         }
         self.checkpoint = Some(format::checkpoint::encode(&commit.checkpoint));
         let Checkpoint { vector, position, .. } = commit.checkpoint.clone();
@@ -286,18 +282,9 @@ impl StateBuilder {
         for (position, _, bytes) in volume.log_after(self.incoming.position()) {
             let op = format::op::decode(bytes).expect("as it was encoded");
             for entry in &op.entries {
-                let mut siblings = self.records.siblings(&entry.key).expect("nothing damages simulated records");
-                let before: Vec<_> =
-                    entry.elements.iter().flat_map(|element| self.records.element(&entry.key, &element.name)).collect();
-                let mut elements = before.clone();
-                self.incoming.apply(position, &op, entry, &mut siblings, &mut elements);
-                self.records.put(&entry.key, None, &siblings);
-                for (element, (before, record)) in entry.elements.iter().zip(before.iter().zip(&elements)) {
-                    for (indexed, record) in score_index_changes(&element.name, before, record) {
-                        self.records.put(&entry.key, Some(&indexed), &record);
-                    }
-                    self.records.put(&entry.key, Some(&element.name), record);
-                }
+                let update =
+                    self.incoming.apply(position, &op, entry, &self.records, &mut KeptBytes::at_most(usize::MAX));
+                self.records.update(&update.expect("nothing damages simulated records"));
             }
             self.incoming.advance(&op);
         }

@@ -7,8 +7,10 @@ use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
 use super::examples_of_floats as floats;
 use super::examples_of_protocol_4 as new;
+use super::examples_of_removals as removals;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
+use crate::format::removal::Sweep;
 use crate::format::siblings::KeyRecord;
 use crate::format::{
     FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, report, role, siblings,
@@ -56,6 +58,8 @@ golden!(
     siblings::encode,
     siblings::decode
 );
+golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), op::encode, op::decode);
+golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);

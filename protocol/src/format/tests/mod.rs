@@ -7,6 +7,7 @@ mod context;
 mod examples;
 mod examples_of_floats;
 mod examples_of_protocol_4;
+mod examples_of_removals;
 mod golden;
 mod state_transfer;
 mod strategies;
@@ -47,6 +48,13 @@ proptest! {
     #[test]
     fn an_op_is_read_as_written(op in any_op()) {
         prop_assert_eq!(op::decode(&op::encode(&op)), Ok(op));
+    }
+
+    #[test]
+    fn no_entry_is_longer_than_its_bound(op in any_op()) {
+        for entry in &op.entries {
+            prop_assert!(minicbor::to_vec(entry).unwrap().len() <= entry.max_encoded_bytes());
+        }
     }
 
     #[test]

@@ -18,8 +18,8 @@ use crate::replica::{
     TraceContext,
 };
 use crate::types::{
-    Address, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, LegacyValue, Map, Message,
-    Meta, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
+    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, LegacyValue, Map,
+    Message, Meta, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
 };
 
 fn any_counter() -> impl Strategy<Value = u64> {
@@ -112,6 +112,14 @@ fn any_elements() -> impl Strategy<Value = Vec<ElementEntry>> {
     option::weighted(0.1, elements).prop_map(Option::unwrap_or_default)
 }
 
+fn any_removal() -> impl Strategy<Value = BulkRemoval> {
+    (any_kind(), any_vector(), any::<(bool, u8)>()).prop_map(|(kind, vector, (is_total, last))| {
+        let is_trim = kind == CollectionType::List && !is_total;
+        let spared = is_trim.then(|| Name::new(kind, &[0])..=Name::new(kind, &[last]));
+        BulkRemoval { kind, seen: SeenOps { vector, dots: Vec::new() }, spared, is_total }
+    })
+}
+
 fn any_address() -> impl Strategy<Value = Address> {
     ("\\PC{1,20}", option::of(any_name())).prop_map(|(key, element)| Address { key: key.into(), element })
 }
@@ -167,8 +175,11 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
 fn any_op_without_messages() -> impl Strategy<Value = Op> {
     let parents = btree_map(any::<u64>(), any_counter(), 0..4);
     let rest = (any::<u64>(), any_entries(), option::of(any_trace()), option::of(any_text()));
-    (any_dot(), parents, any_dots(), rest).prop_map(|(dot, parents, deps, (hlc, entries, trace, idempotency_key))| {
+    let removal = option::weighted(0.1, any_removal());
+    (any_dot(), parents, any_dots(), removal, rest).prop_map(|(dot, parents, deps, removal, rest)| {
+        let (hlc, entries, trace, idempotency_key) = rest;
         let own = dot.origin;
+        let mut removals = removal.filter(|removal| removal.seen.vector.get(own) == 0);
         let parents = parents.into_iter().map(|(life, counter)| origin(own.node.0, life).dot(counter));
         let parents = parents.filter(|parent| dot.counter == 1 && parent.origin != own).collect();
         let deps = deps.into_iter().filter(|dep| dep.origin != own).collect();
@@ -176,7 +187,16 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             replaces.retain(|replaced| *replaced != dot);
             let kept = if value.is_some() { replaces.len() / 2 } else { 0 };
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
-            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements }
+            Entry {
+                key: key.into(),
+                value,
+                replaces,
+                expiry,
+                touches,
+                meta,
+                elements,
+                removals: removals.take().into_iter().collect(),
+            }
         });
         let op = Op { parents, deps, trace, idempotency_key, ..Op::new(dot, Hlc(hlc), entries.collect()) };
         let sums = op.entries.iter().filter(|entry| entry.is_add()).map(|_| hlc.into()).collect();

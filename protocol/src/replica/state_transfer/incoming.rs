@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
-use crate::replica::{Checkpoint, InstalledState, Op, Totals};
+use crate::replica::{ApplyError, Checkpoint, InstalledState, KeptBytes, KeyBefore, KeyStates, KeyUpdate, Op, Totals};
 use crate::types::{Address, Entry, Key, Siblings, score_index_changes};
 
 /// A peer's state that is to be merged into this node's, without its keys.
@@ -189,14 +189,22 @@ impl IncomingState {
     }
 
     /// Applies an entry of an op from this node's log, unless the merged state already includes the op.
-    pub fn apply(&mut self, position: u64, op: &Op, entry: &Entry, siblings: &mut Siblings, elements: &mut [Siblings]) {
-        if !self.merge.covers(op.dot) {
-            self.totals.remove(siblings.value_count());
-            siblings.apply_entry(op.dot, op.hlc, position, entry, elements);
-            self.totals.add(siblings.value_count());
-        }
+    pub fn apply(
+        &mut self,
+        position: u64,
+        op: &Op,
+        entry: &Entry,
+        records: &dyn KeyStates,
+        kept: &mut KeptBytes,
+    ) -> Result<KeyUpdate, ApplyError> {
+        let nothing = Entry::new(entry.key.clone(), None, Vec::new());
+        let entry = if self.merge.covers(op.dot) { &nothing } else { entry };
+        let mut update = KeyBefore::read(entry, records, &self.ancestry, kept)?.apply(op, position, entry);
+        self.totals.remove(update.before.values);
+        self.totals.add(update.siblings.value_count());
         // In both cases the sibling arrived here at this position: before all that came with the state.
-        siblings.arrived(op.dot, position);
+        update.siblings.arrived(op.dot, position);
+        Ok(update)
     }
 
     /// Records an op of this node's log after its entries were applied.
@@ -264,11 +272,13 @@ mod tests {
             Ok(())
         };
         incoming.merge(none, vec![(key.clone().into(), held)], None, keep).expect("what is merged is whole");
-        let (_, mut siblings) = merged.pop().expect("it was merged");
+        let (_, siblings) = merged.pop().expect("it was merged");
+        let records = std::collections::BTreeMap::from([(key.clone(), siblings)]);
         let entry = Entry::new(key, Some("v".into()), Vec::new());
         let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
         let op = Op { parents, deps, ..Op::new(dot, hlc, entries) };
-        incoming.apply(4, &op, &entry, &mut siblings, &mut []);
+        let KeyUpdate { siblings, .. } =
+            incoming.apply(4, &op, &entry, &records, &mut KeptBytes::at_most(0)).expect("it keeps nothing");
         incoming.advance(&op);
         let arrivals: Vec<u64> = siblings.iter().map(|sibling| sibling.arrival).collect();
         assert_eq!(arrivals, [4]);

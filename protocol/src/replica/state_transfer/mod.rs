@@ -69,6 +69,7 @@ impl Replica {
         (self.ancestry, self.floor) = (Arc::new(ancestry), floor);
         self.installations += 1;
         self.dot_cache.clear();
+        self.deferred.restart();
         self.retry_buffered_ops(states, effects);
         self.make_all_links_due();
     }

@@ -107,12 +107,22 @@ pub struct NameRange {
     pub end: Bound<Name>,
     /// Whether the read begins at the end.
     pub is_reverse: bool,
+    /// Whether the reader needs the records that have only tombstones. If not, a store may leave them out.
+    pub has_tombstones: bool,
 }
 
 impl NameRange {
+    pub fn new(start: Bound<Name>, end: Bound<Name>) -> Self {
+        Self { start, end, is_reverse: false, has_tombstones: false }
+    }
+
+    pub fn inclusive(first: Name, last: Name) -> Self {
+        Self::new(Bound::Included(first), Bound::Included(last))
+    }
+
     /// All records of a key's elements, of any type.
     pub fn all() -> Self {
-        Self { start: Bound::Unbounded, end: Bound::Excluded(Name([BY_SCORE].into())), is_reverse: false }
+        Self { has_tombstones: true, ..Self::new(Bound::Unbounded, Bound::Excluded(Name([BY_SCORE].into()))) }
     }
 
     /// The elements of a type, by name.
@@ -128,7 +138,7 @@ impl NameRange {
     fn of_tag(tag: u8) -> Self {
         let start = Name([tag].into());
         let end = Name([tag + 1].into());
-        Self { start: Bound::Included(start), end: Bound::Excluded(end), is_reverse: false }
+        Self::new(Bound::Included(start), Bound::Excluded(end))
     }
 
     fn tag(&self) -> Option<u8> {
@@ -182,7 +192,7 @@ impl NameRange {
         let last = start.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
         let mut end = start.0[..=last].to_vec();
         end[last] += 1;
-        Self { start: Bound::Included(start), end: Bound::Excluded(Name(end.into())), is_reverse: false }
+        Self::new(Bound::Included(start), Bound::Excluded(Name(end.into())))
     }
 
     pub fn reversed(self) -> Self {
@@ -197,20 +207,51 @@ impl NameRange {
         }
     }
 
+    /// Returns the part of the range that is within these bounds, too.
+    pub(crate) fn clipped(mut self, start: Bound<Name>, end: Bound<Name>) -> Self {
+        if let Bound::Included(name) | Bound::Excluded(name) = &start
+            && (self.start.as_ref(), Bound::Unbounded).contains(name)
+        {
+            self.start = start;
+        }
+        if let Bound::Included(name) | Bound::Excluded(name) = &end
+            && (Bound::Unbounded, self.end.as_ref()).contains(name)
+        {
+            self.end = end;
+        }
+        self
+    }
+
+    /// Returns the parts of the range below and above another. Leaves out a part that is empty.
+    pub(crate) fn without(self, other: &Self) -> impl Iterator<Item = Self> + use<> {
+        let outside = |bound: &Bound<Name>| match bound {
+            Bound::Included(name) => Some(Bound::Excluded(name.clone())),
+            Bound::Excluded(name) => Some(Bound::Included(name.clone())),
+            Bound::Unbounded => None,
+        };
+        let below = outside(&other.start).map(|end| self.clone().clipped(Bound::Unbounded, end));
+        let above = outside(&other.end).map(|start| self.clipped(start, Bound::Unbounded));
+        below.into_iter().chain(above).filter(|part| !part.is_empty())
+    }
+
+    fn is_empty(&self) -> bool {
+        match (&self.start, &self.end) {
+            (Bound::Included(start), Bound::Included(end)) => start > end,
+            (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => {
+                start >= end
+            }
+            _ => false,
+        }
+    }
+
     pub fn contains(&self, name: &Name) -> bool {
         (self.start.as_ref(), self.end.as_ref()).contains(name)
     }
 
     /// Iterates over the entries of a map that are in the range, in its direction.
     pub fn select<'a, V>(&self, map: &'a BTreeMap<Name, V>) -> impl Iterator<Item = (&'a Name, &'a V)> + use<'a, V> {
-        let is_empty = match (&self.start, &self.end) {
-            (Bound::Included(start), Bound::Included(end)) => start > end,
-            (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => {
-                start >= end
-            }
-            _ => false,
-        };
-        let mut found = if is_empty { Default::default() } else { map.range((self.start.as_ref(), self.end.as_ref())) };
+        let mut found =
+            if self.is_empty() { Default::default() } else { map.range((self.start.as_ref(), self.end.as_ref())) };
         let is_reverse = self.is_reverse;
         std::iter::from_fn(move || if is_reverse { found.next_back() } else { found.next() })
     }

@@ -34,6 +34,11 @@ impl CollectionType {
         matches!(self, Self::SortedSet | Self::List)
     }
 
+    /// Whether clients can increment the elements. Only such elements have parts, resets and tombstones.
+    pub fn has_increments(self) -> bool {
+        matches!(self, Self::Hash | Self::SortedSet)
+    }
+
     pub(crate) fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
@@ -50,6 +55,6 @@ pub enum MinProtocol {
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,
-    /// Parts of float increments, and their resets.
+    /// Bulk removals; parts of float increments, and their resets.
     V5 = 5,
 }

@@ -1,5 +1,6 @@
 //! Entries: what an op does to one key.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::address::{End, Key, Name};
@@ -7,7 +8,15 @@ use super::data_type::{CollectionType, MinProtocol};
 use super::expiry::Expiry;
 use super::meta::Meta;
 use super::value::Value;
-use crate::causality::Dot;
+use crate::causality::{Dot, SeenOps};
+
+/// The most bytes that each of these takes in an op, besides what it contains.
+const ENTRY_BYTES: usize = 64;
+const ELEMENT_BYTES: usize = 16;
+const META_BYTES: usize = 40;
+const RESET_BYTES: usize = 72;
+const PART_BYTES: usize = 88;
+const DOT_BYTES: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -24,6 +33,21 @@ pub struct Entry {
     pub meta: Option<Arc<Meta>>,
     /// None twice.
     pub elements: Vec<ElementEntry>,
+    /// At most one for each type.
+    pub removals: Vec<BulkRemoval>,
+}
+
+/// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BulkRemoval {
+    pub kind: CollectionType,
+    /// The op depends on all of these.
+    pub seen: SeenOps,
+    /// The part of a list that a trim keeps.
+    pub spared: Option<RangeInclusive<Name>>,
+    /// Whether the writer's node had nothing left of these elements but the tombstones of those that the entry names. A node
+    /// whose key has no sibling beyond `seen` then need not look for survivors.
+    pub is_total: bool,
 }
 
 /// What an op does to the record of one element.
@@ -63,6 +87,12 @@ impl ElementEntry {
         of_value.max(of_meta).max(MinProtocol::V4)
     }
 
+    /// Returns at least the length of the entry's encoding.
+    pub(crate) fn max_encoded_bytes(&self) -> usize {
+        let sibling = sibling_bytes(self.value.as_ref(), self.meta.as_deref());
+        ELEMENT_BYTES + self.name.as_bytes().len() + self.replaces.len() * DOT_BYTES + sibling
+    }
+
     pub fn is_pop(&self) -> bool {
         matches!(self.cause, Some(Cause::Pop(_)))
     }
@@ -71,7 +101,16 @@ impl ElementEntry {
 impl Entry {
     /// Returns a write without an expiry, or a delete.
     pub fn new(key: Key, value: Option<Value>, replaces: Vec<Dot>) -> Self {
-        Self { key, value, replaces, expiry: Expiry::UNSET, touches: Vec::new(), meta: None, elements: Vec::new() }
+        Self {
+            key,
+            value,
+            replaces,
+            expiry: Expiry::UNSET,
+            touches: Vec::new(),
+            meta: None,
+            elements: Vec::new(),
+            removals: Vec::new(),
+        }
     }
 
     /// Whether the entry changes only expiries.
@@ -93,12 +132,35 @@ impl Entry {
         self.value.as_ref()?.collection_type()
     }
 
+    /// Whether the entry writes or removes elements.
+    pub fn changes_elements(&self) -> bool {
+        !self.elements.is_empty() || !self.removals.is_empty()
+    }
+
+    pub fn removal_of(&self, kind: CollectionType) -> Option<&BulkRemoval> {
+        self.removals.iter().find(|removal| removal.kind == kind)
+    }
+
+    /// Returns at least the length of the entry's encoding.
+    pub(crate) fn max_encoded_bytes(&self) -> usize {
+        let mut dots = self.replaces.len() + self.touches.len();
+        let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());
+        for removal in &self.removals {
+            dots += removal.seen.vector.len() + removal.seen.dots.len();
+            bytes += ENTRY_BYTES + if removal.spared.is_some() { 2 * Name::SHORT_BYTES } else { 0 };
+        }
+        bytes + dots * DOT_BYTES + self.elements.iter().map(ElementEntry::max_encoded_bytes).sum::<usize>()
+    }
+
     /// Whether the entry may change the sum of a counter.
     pub(crate) fn may_change_sum(&self) -> bool {
         self.is_add() || self.is_delete() || (!self.is_touch() && !self.replaces.is_empty())
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
+        if !self.removals.is_empty() {
+            return MinProtocol::V5;
+        }
         let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
         let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
         let of_key = of_value.max(of_meta).max(self.expiry.min_protocol());
@@ -110,4 +172,11 @@ impl Entry {
         let elements: usize = self.elements.iter().map(ElementEntry::size).sum();
         self.key.len() + self.value.as_ref().map_or(0, Value::size) + elements
     }
+}
+
+fn sibling_bytes(value: Option<&Value>, meta: Option<&Meta>) -> usize {
+    let of_meta =
+        |meta: &Meta| META_BYTES + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len();
+    let of_value = if let Some(Value::Part(_)) = value { PART_BYTES } else { value.map_or(0, Value::stored_bytes) };
+    of_value + meta.map_or(0, of_meta)
 }

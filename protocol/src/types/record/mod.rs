@@ -2,6 +2,7 @@
 //! [`Entry`] depends neither on what a value means nor on a clock.
 
 mod address;
+mod bulk_removal;
 mod data_type;
 mod entry;
 mod expiry;
@@ -19,8 +20,9 @@ mod tally;
 mod value;
 
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
+pub use bulk_removal::RemovalMask;
 pub use data_type::{CollectionType, DataType, MinProtocol};
-pub use entry::{Cause, ElementEntry, Entry};
+pub use entry::{BulkRemoval, Cause, ElementEntry, Entry};
 pub(super) use expiry::MIN_GRACE_MS;
 pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
 pub use legacy::{Field, LegacyValue, MARK_TTL_MS, Map};
@@ -32,7 +34,7 @@ pub use part::{Part, Reset};
 pub use score::Score;
 pub use siblings::{Sibling, Siblings};
 pub(crate) use states::join;
-pub use states::{ElementRecords, KeyStates, Unreadable};
+pub use states::{ElementRecords, KeyStates, ResetNeed, Unreadable};
 pub(super) use string::write_msgpack;
 pub use string::{ByteString, StringDigest};
 pub use tally::{RecordClass, RecordGroup, Tally};

@@ -47,6 +47,12 @@ impl Sibling {
         self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
     }
 
+    pub(crate) fn drop_name(&mut self) {
+        if self.meta().name.is_some() {
+            self.meta = Meta { name: None, ..self.meta().clone() }.shared();
+        }
+    }
+
     /// Passes on all that must be equal on every node, field by field. Nodes of different releases compare hashes of it.
     pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
         field(self.dot.to_string().as_bytes());
@@ -236,18 +242,49 @@ impl Siblings {
         if self.is_loaded() {
             return self;
         }
-        self.blank_where(|value| !value.is_loaded())
+        let mut all = self.as_slice().to_vec();
+        for sibling in all.iter_mut().filter(|sibling| !sibling.value.is_loaded()) {
+            sibling.value = "".into();
+        }
+        self.with(all)
     }
 
-    /// Puts empty strings in place of the long ones.
-    pub(crate) fn without_long_strings(self) -> Self {
-        let is_long = |value: &Value| value.is_string() && value.size() > size_of::<Sibling>();
-        if self.iter().any(|it| is_long(&it.value)) { self.blank_where(is_long) } else { self }
+    /// Drops the long strings and names of the siblings that an entry replaces. Nothing needs them, and they may be far larger
+    /// than the entry.
+    pub(crate) fn outlined(self, is_replaced: impl Fn(Dot) -> bool) -> Self {
+        if self.size() <= Name::SHORT_BYTES {
+            return self;
+        }
+        let needs_names = self.has_several_names() || !self.dots().all(&is_replaced);
+        let mut all = self.as_slice().to_vec();
+        for sibling in all.iter_mut().filter(|sibling| is_replaced(sibling.dot)) {
+            if sibling.value.is_string() {
+                sibling.value = "".into();
+            }
+            if !needs_names {
+                sibling.drop_name();
+            }
+        }
+        self.with(all)
     }
 
-    fn blank_where(&self, is_blanked: impl Fn(&Value) -> bool) -> Self {
-        let blank = |it: &Sibling| if is_blanked(&it.value) { it.with("".into(), it.expiry) } else { it.clone() };
-        self.with(self.iter().map(blank).collect())
+    /// Returns the name of an element that is too long for its address. If nodes have concurrently written two names with the
+    /// same hash, the record belongs to the newer one.
+    pub(crate) fn long_name(&self) -> Option<&Arc<[u8]>> {
+        // All values of a record have a name, or none has.
+        self.values().next()?.meta().name.as_ref()?;
+        self.values().max_by_key(|sibling| (sibling.meta().since, sibling.age()))?.meta().name.as_ref()
+    }
+
+    fn has_several_names(&self) -> bool {
+        self.len() > 1 && self.without_other_names().len() < self.len()
+    }
+
+    /// Returns the record without the values that don't have its [name](Self::long_name).
+    pub(crate) fn without_other_names(&self) -> Self {
+        let name = self.long_name();
+        let belongs = |sibling: &&Sibling| sibling.value.is_tombstone() || sibling.meta().name.as_ref() == name;
+        Self::new(self.iter().filter(belongs).cloned().collect())
     }
 
     /// Moves the sibling that the op `dot` wrote, if it is there, to this position in the order of arrival.
@@ -262,6 +299,7 @@ impl Siblings {
     }
 
     /// Applies one entry of the op `dot` to the record of its key, and to those of its elements, which are in its order.
+    /// The caller has applied its bulk removals to these, and to the tally.
     pub fn apply_entry(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry, elements: &mut [Self]) {
         debug_assert_eq!(entry.elements.len(), elements.len());
         let sibling = |value: &Option<Value>, expiry, meta: &Option<Arc<Meta>>| {

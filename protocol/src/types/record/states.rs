@@ -3,9 +3,10 @@
 use std::cmp::Ordering;
 
 use super::address::{Name, NameRange};
+use super::data_type::CollectionType;
 use super::siblings::Siblings;
 use super::string::StringDigest;
-use crate::causality::Dot;
+use crate::causality::{Dot, Origin};
 
 /// A stored record that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -14,6 +15,26 @@ pub struct Unreadable(pub String);
 
 /// The records of some elements, in order. A store reads them as they are asked for.
 pub type ElementRecords<'a> = Box<dyn Iterator<Item = Result<(Name, Siblings), Unreadable>> + 'a>;
+
+/// Why a bulk removal must name an element, and leave a tombstone with its resets.
+#[derive(Clone, Copy, Debug)]
+pub enum ResetNeed {
+    /// The record has resets or tombstones beside a value.
+    Carried,
+    /// The record has a part of another origin.
+    New { own: Option<Origin> },
+}
+
+impl ResetNeed {
+    pub fn applies_to(self, record: &Siblings) -> bool {
+        match self {
+            Self::Carried => {
+                record.has_value() && (record.resets().next().is_some() || record.values().count() < record.len())
+            }
+            Self::New { own } => record.parts().any(|part| Some(part.dot.origin) != own),
+        }
+    }
+}
 
 /// Reads stored records. A record that does not exist has no siblings; an error never means that.
 pub trait KeyStates {
@@ -34,6 +55,12 @@ pub trait KeyStates {
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
+
+    /// Iterates over at least the records to which `need` applies: in any order, and some more than once. A store with an index
+    /// reads few others.
+    fn elements_with(&self, _need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.elements(key, &NameRange::of(kind))
+    }
 }
 
 /// A name, and what each of two series has for it.

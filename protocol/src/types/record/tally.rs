@@ -88,6 +88,11 @@ impl Tally {
         self.values(kind) - self.values_since(kind, time)
     }
 
+    /// Returns the groups of the records that have a value.
+    pub(crate) fn value_groups(&self, kind: CollectionType) -> Vec<RecordGroup> {
+        self.groups_of(kind).filter(|group| matches!(group.class, RecordClass::Live(_))).copied().collect()
+    }
+
     /// Notes that a record has changed its class; `None` if it does not exist.
     pub(crate) fn change(&mut self, kind: CollectionType, before: Option<RecordClass>, after: Option<RecordClass>) {
         if before == after {

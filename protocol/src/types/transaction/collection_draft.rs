@@ -1,10 +1,11 @@
 //! The draft of a collection: its changed elements, which lie over the stored ones.
 
 use std::collections::BTreeMap;
+use std::ops::{Bound, RangeInclusive};
 
-use crate::types::record::{CollectionType, End, KeyStates, Name, NameRange, join};
+use crate::types::record::{Cause, CollectionType, End, KeyStates, Name, NameRange, join};
 use crate::types::view::{Element, Walk};
-use crate::types::write::{ElementChange, ElementChanges};
+use crate::types::write::{ElementChange, ElementChanges, ListTrim};
 
 /// About what an element takes in an op, besides its name and value.
 pub(super) const ELEMENT_BYTES: usize = 64;
@@ -28,7 +29,8 @@ fn bytes(change: &ElementChange) -> usize {
 
 impl CollectionDraft {
     pub(super) fn new(kind: CollectionType, max_value_bytes: usize) -> Self {
-        let changes = ElementChanges { kind, continued: None, elements: BTreeMap::new(), bytes: 0, max_value_bytes };
+        let changes =
+            ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0, max_value_bytes };
         Self { changes, ordered: BTreeMap::new(), popped: [None, None] }
     }
 
@@ -59,6 +61,9 @@ impl CollectionDraft {
         {
             range = range.after(popped.clone());
         }
+        if let Some(ListTrim { spared, .. }) = &self.changes.trim {
+            range = range.clipped(Bound::Included(spared.start().clone()), Bound::Included(spared.end().clone()));
+        }
         collection.walk(key, records, &range)
     }
 
@@ -76,6 +81,39 @@ impl CollectionDraft {
             self.ordered.insert(written.ordered_address(), written);
         }
         self.changes.elements.insert(address, change);
+    }
+
+    /// Removes all elements of a list but the `count` that have the addresses `kept`.
+    pub(super) fn trim(&mut self, kept: RangeInclusive<Name>, count: u64) {
+        self.remove_written(|address| !kept.contains(address));
+        let (mut first, mut last) = kept.into_inner();
+        if let Some(earlier) = &self.changes.trim {
+            first = first.max(earlier.spared.start().clone());
+            last = last.min(earlier.spared.end().clone());
+        }
+        let spared = first..=last;
+        let changed = self
+            .changes
+            .elements
+            .iter()
+            .filter(|(address, change)| spared.contains(address) && change.stored.has_value());
+        let unchanged = count - self.ordered.len() as u64;
+        let count = unchanged + changed.count() as u64;
+        self.changes.trim = Some(ListTrim { spared, count });
+    }
+
+    /// Removes some of the elements that the transaction has written to a list.
+    pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
+        let removed: Vec<_> = self.ordered.keys().filter(|address| is_removed(address)).cloned().collect();
+        for address in removed {
+            let earlier = self.changes.elements[&address].clone();
+            self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..earlier });
+        }
+    }
+
+    /// Whether a trim has removed the stored element at this address.
+    pub(super) fn has_trimmed(&self, address: &Name) -> bool {
+        self.changes.trim.as_ref().is_some_and(|trim| !trim.spared.contains(address))
     }
 
     /// Notes that an element at this end was removed.

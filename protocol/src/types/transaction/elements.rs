@@ -22,6 +22,8 @@ pub(super) struct ElementSlot<'a> {
     address: Name,
     /// The record before the transaction.
     stored: Siblings,
+    /// Whether an element with another name has the address.
+    is_taken: bool,
     pub(super) value: Option<Arc<[u8]>>,
     /// What earlier commands of the transaction did to the element.
     pub(super) edit: Option<ElementEdit>,
@@ -80,11 +82,12 @@ impl Keyspace<'_> {
     pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
         let Some(item) = self.collection(key, kind)? else { return Ok(None) };
         let mut stored = item.collection();
-        if let Edit::Elements(CollectionDraft { changes, .. }) = self.edit_of(key) {
-            if let Some(change) = changes.elements.get(&Name::new(kind, name)) {
-                return Ok(change.value.clone());
+        if let Edit::Elements(draft) = self.edit_of(key) {
+            let address = Name::new(kind, name);
+            if let Some(change) = draft.changes.elements.get(&address) {
+                return Ok(change.value.clone().filter(|_| *change.name == *name));
             }
-            stored = changes.continued.as_ref();
+            stored = draft.changes.continued.as_ref().filter(|_| !draft.has_trimmed(&address));
         }
         let Some(collection) = stored else { return Ok(None) };
         Ok(collection.get(key, self.records, name)?)
@@ -164,19 +167,41 @@ impl Keyspace<'_> {
         let item = self.collection(key, kind)?;
         let address = Name::new(kind, name);
         let continued = self.continued(key, item.as_ref());
-        if let Edit::Elements(draft) = self.edit_of(key)
-            && let Some(earlier) = draft.changes.elements.get(&address)
-        {
-            let ElementChange { stored, value, edit, cause, .. } = earlier.clone();
-            return Ok(ElementSlot { key, item, continued, name, address, stored, value, edit: Some(edit), cause });
+        let stored = Siblings::default();
+        let mut slot = ElementSlot {
+            key,
+            item,
+            continued,
+            name,
+            address,
+            stored,
+            is_taken: false,
+            value: None,
+            edit: None,
+            cause: None,
+        };
+        let draft = if let Edit::Elements(draft) = self.edit_of(key) { Some(draft) } else { None };
+        if let Some(earlier) = draft.and_then(|draft| draft.changes.elements.get(&slot.address)) {
+            let ElementChange { name: other, stored, value, edit, cause } = earlier.clone();
+            let is_taken = *other != *name && value.is_some();
+            let value = value.filter(|_| !is_taken);
+            return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ..slot });
         }
-        let has_records = match &continued {
+        let has_records = match &slot.continued {
             Some(collection) => collection.records > 0,
             None => !self.stored(key)?.tally.is_empty(),
         };
-        let stored = if has_records { self.records.element(key, &address)? } else { Siblings::default() };
-        let value = continued.as_ref().and_then(|collection| collection.value(name, &stored));
-        Ok(ElementSlot { key, item, continued, name, address, stored, value, edit: None, cause: None })
+        if has_records {
+            slot.stored = self.records.element(key, &slot.address)?;
+        }
+        if let Some(collection) = &slot.continued
+            && !draft.is_some_and(|draft| draft.has_trimmed(&slot.address))
+        {
+            slot.value = collection.value(name, &slot.stored);
+            let other = slot.stored.long_name().filter(|other| ***other != *name);
+            slot.is_taken = other.is_some_and(|other| collection.value(other, &slot.stored).is_some());
+        }
+        Ok(slot)
     }
 
     /// Returns the stored collection whose elements `item` shows. Once a key was without a value, it has none.
@@ -200,9 +225,11 @@ impl Keyspace<'_> {
         if growth > 0 && kind != CollectionType::List {
             self.check(Limit::ValueBytes, name.len())?;
         }
-        // A trim of many long values must not keep them in memory.
-        if growth < 0 && kind == CollectionType::List {
-            stored = stored.without_long_strings();
+        if slot.is_taken {
+            return Err(KeyspaceError::NameCollision);
+        }
+        if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) {
+            stored = stored.outlined(|_| true);
         }
         let mut draft = self.take_collection_draft(key, kind, continued);
         draft.insert(address, ElementChange { name: name.into(), value, edit, cause, stored });
@@ -237,16 +264,13 @@ impl Keyspace<'_> {
             Some(Item { value: ShownValue::Collection(collection), .. }) => collection,
             _ => Collection::empty(kind),
         };
-        let is_empty = match &mut collection.count {
-            Some(count) => {
-                debug_assert!(count.checked_add_signed(growth).is_some(), "only shown elements are removed");
-                *count = count.saturating_add_signed(growth);
-                *count == 0
-            }
-            None => {
-                growth < 0 && collection.legacy.shows_nothing(draft.walk(key, self.records, &NameRange::of(kind)))?
-            }
-        };
+        if let Some(count) = &mut collection.count {
+            debug_assert!(count.checked_add_signed(growth).is_some(), "only shown elements are removed");
+            *count = count.saturating_add_signed(growth);
+        } else if growth < 0 && !collection.legacy.outlasts(collection.records + draft.changes.elements.len() as u64) {
+            collection.count = collection.legacy.count(draft.walk(key, self.records, &NameRange::of(kind)))?;
+        }
+        let is_empty = collection.count == Some(0);
         let item = (!is_empty).then_some(Item { value: ShownValue::Collection(collection), expiry });
         self.draft(key, item, Edit::Elements(draft))
     }

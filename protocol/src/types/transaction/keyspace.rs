@@ -31,6 +31,8 @@ pub struct Keyspace<'a> {
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
     pub(super) op: OpSettings,
+    /// How many positions in lists the commands have taken.
+    pub(super) positions: u32,
     /// How many more elements of lists and sorted sets the commands may walk over.
     pub(super) steps: Cell<u64>,
     drafts: BTreeMap<Key, Draft>,
@@ -50,6 +52,7 @@ impl<'a> Keyspace<'a> {
             limits,
             now,
             op: OpSettings::default(),
+            positions: 0,
             steps: Cell::new(u64::MAX),
             drafts: BTreeMap::new(),
             messages: Vec::new(),

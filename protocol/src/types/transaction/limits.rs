@@ -15,6 +15,8 @@ pub enum KeyspaceError {
     LongWalk,
     /// No position is left between two elements of a list.
     NoPosition,
+    /// The collection has another element whose long name has the same address.
+    NameCollision,
 }
 
 impl From<Unreadable> for KeyspaceError {
@@ -49,4 +51,6 @@ pub struct OpSettings {
     pub id: u64,
     /// The newest protocol whose forms the op may have.
     pub writable: MinProtocol,
+    /// The most elements that a trim names.
+    pub max_trimmed: u64,
 }

@@ -5,11 +5,13 @@
 //! returns to the positions that it has popped. An insert takes a step between its neighbours. If there is no room, it
 //! continues the path of the earlier neighbour.
 
+use std::ops::Range;
+
 use super::elements::NewElement;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::CollectionType::List;
-use crate::types::record::{Cause, End, Name, NameRange};
+use crate::types::record::{Cause, End, MinProtocol, Name, NameRange};
 use crate::types::view::Element;
 
 /// Positions are never shortened by a hash, because that would lose their order.
@@ -19,6 +21,8 @@ const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathStep::BYTES * PathStep
 const TICKS_PER_MS: u64 = 1 << 16;
 /// The tick of the time 0.
 const MIDDLE: u64 = 1 << 63;
+/// The index of the first position that an op takes.
+const FIRST_INDEX: u32 = 1 << 31;
 /// How much room an insert leaves beside a neighbour if its other side is free.
 const STRIDE: u64 = 1 << 32;
 
@@ -35,8 +39,18 @@ struct PathStep {
 impl PathStep {
     const BYTES: usize = 20;
 
-    fn new(tick: u64, op_id: u64) -> Self {
-        Self { tick, op_id, index: 1 << 31 }
+    /// Returns the position of this step, moved as far as it must be to lie beyond the outermost element.
+    fn beyond(self, outermost: Option<&Element>, end: End) -> Vec<u8> {
+        let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
+            return self.append_to(Vec::new());
+        };
+        // Within one op, the index is enough.
+        let distance = u64::from(other.op_id != self.op_id);
+        let tick = match end {
+            End::First => self.tick.min(other.tick.saturating_sub(distance)),
+            End::Last => self.tick.max(other.tick.saturating_add(distance)),
+        };
+        Self { tick, ..self }.append_to(Vec::new())
     }
 
     fn of(position: &[u8], level: usize) -> Option<Self> {
@@ -54,8 +68,8 @@ impl PathStep {
     }
 }
 
-/// Returns a position between two others, unless it would be too long.
-fn between(before: &[u8], after: &[u8], op_id: u64) -> Option<Vec<u8>> {
+/// Returns a position between two others, unless it would be too long. Its last step is `step` with another tick.
+fn between(before: &[u8], after: &[u8], step: PathStep) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
     for level in 0..MAX_POSITION_BYTES / PathStep::BYTES {
@@ -68,7 +82,7 @@ fn between(before: &[u8], after: &[u8], op_id: u64) -> Option<Vec<u8>> {
             (Some(low), Some(high)) => Some(low.tick.midpoint(high.tick)).filter(|tick| *tick > low.tick),
         };
         if let Some(tick) = tick {
-            return Some(PathStep::new(tick, op_id).append_to(path));
+            return Some(PathStep { tick, ..step }.append_to(path));
         }
         path = low?.append_to(path);
         is_bounded = low == high;
@@ -79,8 +93,7 @@ fn between(before: &[u8], after: &[u8], op_id: u64) -> Option<Vec<u8>> {
 impl Keyspace<'_> {
     pub fn push(&mut self, key: &str, end: End, value: &[u8]) -> Result<()> {
         let outermost = self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?;
-        let position =
-            self.step_beyond(outermost.and_then(|element| PathStep::of(&element.name, 0)), end).append_to(Vec::new());
+        let position = self.next_step(end).beyond(outermost.as_ref(), end);
         self.put_at(key, &position, value, Some(Cause::Push(end)))
     }
 
@@ -88,29 +101,57 @@ impl Keyspace<'_> {
     pub fn insert(&mut self, key: &str, pivot: &Element, side: End, value: &[u8]) -> Result<()> {
         let outwards = NameRange::of(List).read_from(side).reversed().after(pivot.address.clone());
         let neighbour = self.elements(key, List, &outwards)?.next().transpose()?;
+        let step = self.next_step(side);
         let position = match (neighbour, side) {
-            (None, _) => Some(self.step_beyond(PathStep::of(&pivot.name, 0), side).append_to(Vec::new())),
-            (Some(before), End::First) => between(&before.name, &pivot.name, self.op.id),
-            (Some(after), End::Last) => between(&pivot.name, &after.name, self.op.id),
+            (None, _) => Some(step.beyond(Some(pivot), side)),
+            (Some(before), End::First) => between(&before.name, &pivot.name, step),
+            (Some(after), End::Last) => between(&pivot.name, &after.name, step),
         };
         let position = position.ok_or(KeyspaceError::NoPosition)?;
         self.put_at(key, &position, value, None)
     }
 
-    fn step_beyond(&self, outermost: Option<PathStep>, end: End) -> PathStep {
+    /// Removes all elements but those with these ranks, without reading the others. Returns `false` and does nothing if the
+    /// caller must remove them one by one: they are few, a peer is older, or the key also has hidden elements.
+    pub fn trim_in_bulk(&mut self, key: &str, kept: Range<u64>) -> Result<bool> {
+        let item = self.collection(key, List)?;
+        let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
+        if self.op.writable < MinProtocol::V5 || stored.count != Some(stored.records) {
+            return Ok(false);
+        }
+        let count = kept.end.saturating_sub(kept.start);
+        let removed = self.len(key, List)? - count;
+        if removed <= self.op.max_trimmed {
+            return Ok(false);
+        }
+        let ends = match kept.clone().next_back() {
+            Some(last) => self.address_at(key, kept.start)?.zip(self.address_at(key, last)?),
+            None => None,
+        };
+        debug_assert_eq!(ends.is_some(), count > 0, "the list has these ranks");
+        let mut draft = self.take_collection_draft(key, List, Some(stored));
+        match ends {
+            Some((first, last)) => draft.trim(first..=last, count),
+            None => draft.remove_written(|_| true),
+        }
+        self.put_collection_draft(key, item, draft, -removed.cast_signed())?;
+        Ok(true)
+    }
+
+    fn address_at(&self, key: &str, rank: u64) -> Result<Option<Name>> {
+        let (_, mut elements) = self.ranked(key, List, rank..rank + 1)?;
+        Ok(elements.next().transpose()?.map(|element| element.address))
+    }
+
+    /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and
+    /// `RENAME` bring the positions of different lists together.
+    fn next_step(&mut self, end: End) -> PathStep {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
-        let new = |tick| PathStep::new(tick, self.op.id);
-        let present = if end == End::First { MIDDLE - elapsed } else { MIDDLE + elapsed };
-        // A step before the present may be one of this op, too: from an insert, or from a push at the other end.
-        let is_reached = |step: &PathStep| if end == End::First { step.tick <= present } else { step.tick >= present };
-        match (outermost.filter(is_reached), end) {
-            (None, _) => new(present),
-            (Some(own), End::First) if own.op_id == self.op.id => {
-                PathStep { index: own.index.saturating_sub(1), ..own }
-            }
-            (Some(own), End::Last) if own.op_id == self.op.id => PathStep { index: own.index.saturating_add(1), ..own },
-            (Some(other), End::First) => new(other.tick.saturating_sub(1)),
-            (Some(other), End::Last) => new(other.tick.saturating_add(1)),
+        let earlier = self.positions;
+        self.positions += 1;
+        match end {
+            End::First => PathStep { tick: MIDDLE - elapsed, op_id: self.op.id, index: FIRST_INDEX - earlier },
+            End::Last => PathStep { tick: MIDDLE + elapsed, op_id: self.op.id, index: FIRST_INDEX + earlier },
         }
     }
 
@@ -130,10 +171,11 @@ mod tests {
 
     /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts had room.
     fn inserts(most: u64, mut choose: impl FnMut(u64, usize) -> usize) -> u64 {
-        let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| PathStep::new(tick, 0).append_to(Vec::new())));
+        let step = |tick, op_id| PathStep { tick, op_id, index: FIRST_INDEX };
+        let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| step(tick, 0).append_to(Vec::new())));
         for op_id in 1..=most {
             let gap = choose(op_id, list.len() - 1);
-            let Some(position) = between(&list[gap], &list[gap + 1], op_id) else { return op_id - 1 };
+            let Some(position) = between(&list[gap], &list[gap + 1], step(0, op_id)) else { return op_id - 1 };
             assert!(list[gap] < position && position < list[gap + 1] && position.len() <= MAX_POSITION_BYTES);
             list.insert(gap + 1, position);
         }

@@ -82,6 +82,7 @@ impl Collection {
     pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         match self.count {
             Some(count) => Ok(count == 0),
+            None if self.legacy.outlasts(self.records) => Ok(false),
             None => self.legacy.shows_nothing(self.walk(key, records, &NameRange::of(self.kind))),
         }
     }
@@ -109,6 +110,7 @@ impl Collection {
         if range.is_by_score() && self.records > 0 {
             return self.walk_by_score(key, records, range);
         }
+        let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), ..range.clone() };
         let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
         let collection = self.clone();
         Box::new(join(stored, self.legacy.names_in(range).into_iter(), range.is_reverse).map(move |joined| {
@@ -191,8 +193,18 @@ impl Collection {
         scores::score(record, |sibling| self.shows(sibling))
     }
 
-    /// Returns the value of the element that has this record.
+    /// Returns the value of an element from the record at its address. Another long name may have the same address.
     pub(crate) fn value(&self, name: &[u8], record: &Siblings) -> Option<Arc<[u8]>> {
+        if name.len() <= Name::SHORT_BYTES {
+            return self.own_value(name, record);
+        }
+        match record.long_name() {
+            Some(other) if **other != *name => self.own_value(name, &Siblings::default()),
+            _ => self.own_value(name, &record.without_other_names()),
+        }
+    }
+
+    fn own_value(&self, name: &[u8], record: &Siblings) -> Option<Arc<[u8]>> {
         if self.kind == CollectionType::SortedSet {
             return Some(self.score(record)?.to_bytes().into());
         }
@@ -211,6 +223,6 @@ impl Collection {
 fn name_of(address: &Name, record: &Siblings) -> Arc<[u8]> {
     match address.short() {
         Some(name) => name.into(),
-        None => record.iter().find_map(|sibling| sibling.meta().name.clone()).unwrap_or_default(),
+        None => record.long_name().cloned().unwrap_or_default(),
     }
 }

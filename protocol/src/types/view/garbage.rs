@@ -92,6 +92,12 @@ impl DueGarbage {
         Self(due)
     }
 
+    /// Whether all values of the elements of a type are among it, and nothing else hides these.
+    pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
+        let has_legacy = self.0.iter().any(|garbage| matches!(garbage, Garbage::Legacy(_)));
+        self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !has_legacy
+    }
+
     /// Whether elements may be among it.
     pub fn concerns_elements(&self) -> bool {
         self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use super::collection::Collection;
 use super::shown::{KeyValue, ShownValue};
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::record::{Cause, CollectionType, ElementEntry, End, Entry, Expiry, Unreadable, Value};
+use crate::types::record::{BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, Unreadable, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
@@ -36,6 +36,11 @@ impl KeyEvent {
             CollectionType::List => (b'l', ["rpush", "lrem"]),
         };
         names.map(|name| Self { class, name })
+    }
+
+    fn of_removal(removal: &BulkRemoval) -> Self {
+        let [_, removed] = Self::of_elements(removal.kind);
+        if removal.spared.is_some() { Self { name: "ltrim", ..removed } } else { removed }
     }
 
     /// Returns the event for an element of a list or a sorted set.
@@ -143,7 +148,9 @@ impl KeyTransition<'_> {
         let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
         let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_removal());
         let mut events = Vec::new();
-        for event in written.into_iter().chain(removed.into_iter().filter(|_| had_elements)).map(KeyEvent::of_ordered) {
+        let bulk = self.entry.removal_of(kind).map(KeyEvent::of_removal);
+        let removed = removed.into_iter().map(KeyEvent::of_ordered).chain(bulk).filter(|_| had_elements);
+        for event in written.into_iter().map(KeyEvent::of_ordered).chain(removed) {
             if !events.contains(&event) {
                 events.push(event);
             }
@@ -191,7 +198,7 @@ struct ElementEffects {
 
 impl ElementEffects {
     fn of(entry: &Entry, kind: CollectionType, is_shown: bool) -> Self {
-        let mut effects = Self::default();
+        let mut effects = Self { deletes_many: entry.removal_of(kind).is_some(), ..Self::default() };
         for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
             match &element.value {
                 Some(Value::Legacy(_)) => effects.deletes_many = true,

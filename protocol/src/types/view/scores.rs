@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use super::number::{WrittenNumber, carried_base, newer, undone};
 use crate::types::record::CollectionType::SortedSet;
-use crate::types::record::{Meta, Name, Number, Part, Score, Sibling, Siblings, Value};
+use crate::types::record::{Name, Number, Part, Score, Sibling, Siblings, Value};
 
 /// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
 /// terms don't overlap, and the least comes first.
@@ -140,9 +140,9 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     if member.short().is_some() {
         return record.clone();
     }
-    let mut siblings = record.as_slice().to_vec();
+    let mut siblings = record.without_other_names().as_slice().to_vec();
     for sibling in &mut siblings {
-        sibling.meta = Meta { name: None, ..sibling.meta().clone() }.shared();
+        sibling.drop_name();
     }
     record.with(siblings)
 }
@@ -151,8 +151,9 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
 pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> BTreeMap<Name, Siblings> {
     let mut changes = BTreeMap::new();
     if name.kind() == SortedSet && !name.is_legacy() {
-        list(&mut changes, name, before, &Siblings::default());
-        list(&mut changes, name, after, &for_index(name, after));
+        let after = for_index(name, after);
+        list(&mut changes, name, &for_index(name, before), &Siblings::default());
+        list(&mut changes, name, &after, &after);
     }
     changes
 }

@@ -5,40 +5,24 @@
 
 use std::sync::Arc;
 
+use super::budget::RemovalBudgets;
 use super::next_op::{NextOp, Replacement};
+use super::seen::ClientKnowledge;
 use crate::causality::Dot;
 use crate::types::record::{
-    ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Tally, Ttl, Unreadable, Value,
+    BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, MinProtocol, Name, Sibling, Siblings, Tally, Ttl,
+    Unreadable, Value,
 };
 use crate::types::view::legacy::old_keys;
 use crate::types::view::{KeyValue, Port, values};
 
-/// About what the removal of an element takes in an op, besides its address.
-const REMOVAL_BYTES: usize = 32;
-/// Reading a value to remove it costs about as much as this fraction of its size in the op.
-const READ_BYTES_PER_BYTE: usize = 8;
-
-/// How much more one op may remove by dots. Other writes wait while it reads the elements.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RemovalBudget {
-    pub(super) elements: u64,
-    bytes: usize,
-}
-
-impl RemovalBudget {
-    pub(crate) fn new(elements: u64) -> Self {
-        Self { elements, bytes: 2 << 20 }
-    }
-
-    /// Counts a record, if it fits.
-    pub(crate) fn takes(&mut self, name: &Name, record: &Siblings) -> bool {
-        let read = record.size() / READ_BYTES_PER_BYTE;
-        let bytes = name.as_bytes().len() + record.len() * REMOVAL_BYTES + read;
-        let fits = self.elements > 0 && self.bytes > 0;
-        self.elements = self.elements.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(bytes);
-        fits
-    }
+/// What only the writer knows of an entry's bulk removals.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RemovalNotes {
+    /// How many stored elements a trim spares.
+    pub(crate) spared: Option<u64>,
+    /// Whether more elements needed resets than the op could name.
+    pub(crate) lacks_resets: bool,
 }
 
 /// An entry of an op that is not staged yet.
@@ -46,6 +30,7 @@ pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
     /// The present record of each of its elements.
     pub(crate) elements: Vec<Siblings>,
+    pub(crate) notes: RemovalNotes,
     /// The sum after an add, without a fraction. Only HTTP answers with it, and refuses adds to floats.
     pub(crate) sum: Option<i128>,
 }
@@ -64,21 +49,24 @@ impl PreparedEntry {
 
 impl From<Entry> for PreparedEntry {
     fn from(entry: Entry) -> Self {
-        Self { entry, elements: Vec::new(), sum: None }
+        Self { entry, elements: Vec::new(), notes: RemovalNotes::default(), sum: None }
     }
 }
 
 pub(super) struct EntryBuilder<'a> {
     pub(super) next: NextOp,
     pub(super) records: &'a dyn KeyStates,
-    pub(super) is_seen: &'a dyn Fn(Dot) -> bool,
-    pub(super) budget: &'a mut RemovalBudget,
+    pub(super) seen: ClientKnowledge<'a>,
+    pub(super) writable: MinProtocol,
+    pub(super) budgets: &'a mut RemovalBudgets,
     pub(super) key: Key,
     /// The present record of the key.
     pub(super) siblings: &'a Siblings,
     pub(super) elements: Vec<ElementEntry>,
     /// The present record of each of `elements`.
     pub(super) before: Vec<Siblings>,
+    pub(super) removals: Vec<BulkRemoval>,
+    pub(super) notes: RemovalNotes,
 }
 
 impl<'a> EntryBuilder<'a> {
@@ -93,7 +81,7 @@ impl<'a> EntryBuilder<'a> {
     }
 
     pub(super) fn has_seen(&self, sibling: &Sibling) -> bool {
-        (self.is_seen)(sibling.dot)
+        self.seen.covers(sibling.dot)
     }
 
     /// Replaces the siblings of a record that the client has seen.
@@ -118,22 +106,23 @@ impl<'a> EntryBuilder<'a> {
     /// Adds an element to the entry, unless it changes nothing.
     pub(crate) fn push(&mut self, element: ElementEntry, before: Siblings) {
         if element.value.is_some() || !element.replaces.is_empty() {
+            self.before.push(before.outlined(|dot| element.replaces.contains(&dot)));
             self.elements.push(element);
-            self.before.push(before);
         }
     }
 
-    /// Removes siblings of an element, and leaves a tombstone if there are resets to keep.
-    pub(super) fn push_removal(&mut self, name: Name, record: Siblings, Replacement { dots, resets }: Replacement) {
+    /// Returns the entry that removes siblings of an element. It leaves a tombstone if there are resets to keep.
+    pub(super) fn removal_of(&self, name: Name, Replacement { dots, resets }: Replacement) -> ElementEntry {
         let mut element = ElementEntry { name, value: None, replaces: dots, meta: None, cause: None };
         if !resets.is_empty() {
             element.value = Some(Value::Tombstone);
             element.meta = Meta { written: self.next.now, resets, ..Meta::default() }.shared();
         }
-        self.push(element, record);
+        element
     }
 
-    /// Returns the tally after an entry that only removes elements.
+    /// Returns the tally after an entry that only removes elements. It still counts what a bulk removal takes, unless
+    /// that is [total](BulkRemoval::is_total).
     pub(super) fn tally_after(&self) -> Tally {
         let mut tally = self.siblings.tally.clone();
         for (element, before) in self.elements.iter().zip(&self.before) {
@@ -146,6 +135,11 @@ impl<'a> EntryBuilder<'a> {
             let name = &element.name;
             tally.change(name.kind(), before.class(name), Siblings::new(after).class(name));
         }
+        for removal in self.removals.iter().filter(|removal| removal.is_total) {
+            for group in tally.value_groups(removal.kind) {
+                tally.subtract(group);
+            }
+        }
         tally
     }
 
@@ -156,8 +150,14 @@ impl<'a> EntryBuilder<'a> {
         replaces: Vec<Dot>,
         meta: Option<Arc<Meta>>,
     ) -> PreparedEntry {
-        let entry = Entry { expiry, meta, elements: self.elements, ..Entry::new(self.key, Some(value), replaces) };
-        PreparedEntry { entry, elements: self.before, sum: None }
+        let entry = Entry {
+            expiry,
+            meta,
+            elements: self.elements,
+            removals: self.removals,
+            ..Entry::new(self.key, Some(value), replaces)
+        };
+        PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
     }
 
     /// Finishes an entry without a value.
@@ -167,8 +167,8 @@ impl<'a> EntryBuilder<'a> {
             let meta = Meta { written: self.next.now, resets, ..Meta::default() };
             return self.finish(Value::Tombstone, Expiry::UNSET, dots, meta.shared());
         }
-        let entry = Entry { elements: self.elements, ..Entry::new(self.key, None, dots) };
-        PreparedEntry { entry, elements: self.before, sum: None }
+        let entry = Entry { elements: self.elements, removals: self.removals, ..Entry::new(self.key, None, dots) };
+        PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a client asks to do with a key.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::causality::WallMs;
@@ -147,10 +148,20 @@ pub struct ElementChanges {
     /// The collection that the transaction continues. `None`: it began the key anew.
     pub(crate) continued: Option<Collection>,
     pub(crate) elements: BTreeMap<Name, ElementChange>,
+    /// Set if the transaction took too many elements from the list that it continues to name them.
+    pub(crate) trim: Option<ListTrim>,
     /// About their size in an op.
     pub(crate) bytes: usize,
     /// The limit of a value, which holds for a whole hash in its [legacy form](super::legacy).
     pub(crate) max_value_bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListTrim {
+    /// The stored elements outside of this range are removed. It may be empty.
+    pub(crate) spared: RangeInclusive<Name>,
+    /// How many stored elements it has.
+    pub(crate) count: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,7 +171,7 @@ pub(crate) struct ElementChange {
     pub(crate) value: Option<Arc<[u8]>>,
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
-    /// The record before the transaction.
+    /// The record before the transaction; [outlined](Siblings::outlined) unless the edit is an add.
     pub(crate) stored: Siblings,
 }
 

@@ -123,9 +123,10 @@ fn increment(
     stored: &Siblings,
     add: impl FnOnce(Part) -> Part,
 ) -> (Option<Value>, Replacement) {
-    let own = next.own_part(stored.iter().filter(|sibling| collection.shows(sibling)));
+    let is_shown = |sibling: &Sibling| collection.shows(sibling) && sibling.meta().name.as_ref() == stored.long_name();
+    let own = next.own_part(stored.iter().filter(|sibling| is_shown(sibling)));
     let part = Value::Part(add(own).into());
-    let is_hidden = |sibling: &Sibling| !collection.shows(sibling) && !sibling.value.is_tombstone();
+    let is_hidden = |sibling: &Sibling| !is_shown(sibling) && !sibling.value.is_tombstone();
     (Some(part), next.replace(stored, |sibling| next.is_own_part(sibling) || is_hidden(sibling)))
 }
 

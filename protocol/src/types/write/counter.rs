@@ -52,7 +52,7 @@ pub(super) fn restart(
     restart: Restart,
     expiry: ExpiryChange,
 ) -> Result<PreparedEntry, Unreadable> {
-    entry.is_seen = &|_| true;
+    entry.seen.context = None;
     remove_collections(&mut entry, None)?;
     let next = entry.next;
     let Replacement { dots, resets } = next.replace_all(entry.siblings);

@@ -1,31 +1,39 @@
 //! Removes the [garbage](crate::types::DueGarbage) of a key.
 
 use super::builder::{EntryBuilder, PreparedEntry};
-use super::legacy;
-use crate::types::record::{Horizon, Name, Sibling, Unreadable};
+use super::{legacy, removal};
+use crate::types::record::{CollectionType, Horizon, MinProtocol, Name, Sibling, Unreadable};
 use crate::types::view::DueGarbage;
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
+/// An expired collection with more elements than these goes at once, too.
 pub(super) fn remove(
     mut entry: EntryBuilder<'_>,
-    names: Vec<Name>,
+    mut names: Vec<Name>,
     horizon: Horizon,
 ) -> Result<Option<PreparedEntry>, Unreadable> {
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
+    for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
+        if entry.writable >= MinProtocol::V5 && key.tally.values(kind) > names.len() as u64 {
+            removal::remove_expired(&mut entry, kind)?;
+            names.retain(|name| name.kind() != kind);
+        }
+    }
     for name in names {
         remove_element(&mut entry, &garbage, name)?;
     }
     let tally = entry.tally_after();
+    let takes_elements = !entry.elements.is_empty() || !entry.removals.is_empty();
     // A tombstone that only stands for records of elements goes with the last of them.
-    let takes_last_element = tally.is_empty() && !entry.elements.is_empty();
+    let takes_last_element = tally.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
     let mut replacement =
         entry.next.discard(key, |sibling| is_spent(sibling) || garbage.takes_from_key(key, sibling, &tally));
     // The horizon decides, as it did for the tombstone.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.majority || key.has_part_of(reset));
-    if replacement.dots.is_empty() && entry.elements.is_empty() {
+    if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
     }
     Ok(Some(entry.finish_removal(replacement)))
@@ -41,6 +49,6 @@ fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name
     if !record.has_value() {
         replacement.resets.clear();
     }
-    entry.push_removal(name, record, replacement);
+    entry.push(entry.removal_of(name, replacement), record);
     Ok(())
 }

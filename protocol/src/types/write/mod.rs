@@ -1,5 +1,6 @@
 //! Turns a [`Change`] into an entry. [`writer`] chooses the module for the change, which fills a [`builder`].
 
+mod budget;
 mod builder;
 mod change;
 mod collection;
@@ -9,11 +10,14 @@ mod key;
 mod legacy;
 mod next_op;
 mod removal;
+mod seen;
 mod writer;
 
-pub(crate) use builder::{PreparedEntry, RemovalBudget};
+pub use budget::{NamingBudget, RemovalBudgets};
+pub(crate) use builder::{PreparedEntry, RemovalNotes};
 pub(crate) use change::ChangeError;
 pub use change::{Add, Change, ElementChanges, ExpiryChange, Restart};
-pub(super) use change::{ElementChange, ElementEdit};
+pub(super) use change::{ElementChange, ElementEdit, ListTrim};
 pub(crate) use next_op::NextOp;
+pub(crate) use seen::ClientKnowledge;
 pub(crate) use writer::EntryWriter;

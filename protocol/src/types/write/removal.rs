@@ -1,66 +1,144 @@
-//! Removes whole collections.
+//! Removes whole collections. An entry names the elements of a small one, and has a [`BulkRemoval`] for a large one.
+
+use std::collections::BTreeSet;
 
 use super::builder::EntryBuilder;
-use super::change::ElementChanges;
+use super::change::{ElementChanges, ListTrim};
 use super::legacy::clearing::ClearingPlan;
-use crate::types::record::{CollectionType, NameRange, Unreadable};
+use crate::types::record::{BulkRemoval, CollectionType, MinProtocol, Name, NameRange, ResetNeed, Unreadable};
 
-/// Removes the elements of all types that the client has seen, but those in `changes`; and none of its type if it continues a
-/// collection.
+/// Removes the elements of all types that the client has seen, but those in `changes`. If these continue a collection, it
+/// loses only what they have trimmed.
 pub(super) fn remove_collections(
     entry: &mut EntryBuilder<'_>,
     changes: Option<&ElementChanges>,
 ) -> Result<(), Unreadable> {
     for kind in CollectionType::ALL {
-        let changes = changes.filter(|changes| changes.kind == kind);
-        if entry.siblings.tally.values(kind) > 0 && changes.is_none_or(|changes| changes.continued.is_none()) {
-            remove_collection(entry, kind, changes)?;
+        match changes.filter(|changes| changes.kind == kind) {
+            Some(ElementChanges { continued: Some(_), trim: Some(trim), .. }) => trim_list(entry, trim),
+            Some(ElementChanges { continued: Some(_), .. }) => {}
+            _ if entry.siblings.tally.values(kind) == 0 => {}
+            changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
         }
     }
     Ok(())
 }
 
-fn remove_collection(
-    entry: &mut EntryBuilder<'_>,
-    kind: CollectionType,
-    changes: Option<&ElementChanges>,
-) -> Result<(), Unreadable> {
-    let changed =
-        changes.map_or(0, |changes| changes.elements.values().filter(|element| element.stored.has_value()).count());
-    let count = entry.siblings.tally.values(kind).saturating_sub(changed as u64);
-    if count == 0 {
-        return Ok(());
-    }
-    let plan = ClearingPlan::new(entry, kind);
-    if !(plan.names_first && name_elements(entry, kind, changes, count)?) {
-        plan.write(entry);
-    }
-    Ok(())
+/// Removes all elements of an expired collection.
+pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType) -> Result<(), Unreadable> {
+    CollectionRemoval::new(kind, Remover::Node, None).write_in_bulk(entry)
 }
 
-/// Names the `count` elements that are not in `changes`. Returns whether the budget had room for all.
-fn name_elements(
-    entry: &mut EntryBuilder<'_>,
+fn trim_list(entry: &mut EntryBuilder<'_>, ListTrim { spared, count }: &ListTrim) {
+    debug_assert!(entry.writable >= MinProtocol::V5 && entry.seen.context.is_none());
+    let is_total = spared.is_empty();
+    let spared = (!is_total).then(|| spared.clone());
+    entry.removals.push(BulkRemoval { kind: CollectionType::List, seen: entry.seen.seen_ops(), spared, is_total });
+    entry.notes.spared = Some(*count);
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Remover {
+    /// Undoes the increments that it removes.
+    Client,
+    /// Removes garbage, and only carries resets on.
+    Node,
+}
+
+struct CollectionRemoval {
     kind: CollectionType,
-    changes: Option<&ElementChanges>,
-    mut count: u64,
-) -> Result<bool, Unreadable> {
-    for record in entry.records.elements(&entry.key, &NameRange::of(kind)) {
-        let (name, record) = record?;
-        if changes.is_some_and(|changes| changes.elements.contains_key(&name)) {
-            continue;
+    remover: Remover,
+    /// The stored elements that the entry names already.
+    named: BTreeSet<Name>,
+}
+
+impl CollectionRemoval {
+    fn new(kind: CollectionType, remover: Remover, changes: Option<&ElementChanges>) -> Self {
+        let mut named = BTreeSet::new();
+        for (name, change) in changes.into_iter().flat_map(|changes| &changes.elements) {
+            if change.stored.has_value() {
+                named.insert(name.clone());
+            }
         }
-        if !entry.budget.takes(&name, &record) {
-            break;
-        }
-        if record.has_value() {
-            let replacement = entry.replace_seen(&record);
-            entry.push_removal(name, record, replacement);
-            count -= 1;
-        }
-        if count == 0 {
-            break;
-        }
+        Self { kind, remover, named }
     }
-    Ok(count == 0)
+
+    /// Returns the number of elements that are not named yet.
+    fn rest(&self, entry: &EntryBuilder<'_>) -> u64 {
+        entry.siblings.tally.values(self.kind).saturating_sub(self.named.len() as u64)
+    }
+
+    fn write(mut self, entry: &mut EntryBuilder<'_>) -> Result<(), Unreadable> {
+        if self.rest(entry) == 0 {
+            return Ok(());
+        }
+        if entry.writable < MinProtocol::V5 {
+            let plan = ClearingPlan::new(entry, self.kind);
+            if !(plan.names_first && self.name_all(entry)?) {
+                plan.write(entry);
+            }
+            return Ok(());
+        }
+        let is_small = self.rest(entry) <= entry.budgets.small.elements;
+        if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
+    }
+
+    /// Returns whether the budget had room for all elements.
+    fn name_all(&mut self, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
+        for record in entry.records.elements(&entry.key, &NameRange::of(self.kind)) {
+            let (name, record) = record?;
+            if !record.has_value() || self.named.contains(&name) {
+                continue;
+            }
+            let removal = entry.removal_of(name.clone(), entry.replace_seen(&record));
+            if !entry.budgets.small.takes(&removal, record.size()) {
+                break;
+            }
+            entry.push(removal, record);
+            self.named.insert(name);
+            // After the last element, a store may have many deleted records to skip.
+            if self.rest(entry) == 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn write_in_bulk(mut self, entry: &mut EntryBuilder<'_>) -> Result<(), Unreadable> {
+        let carries_all = self.name_with(ResetNeed::Carried, entry)?;
+        if self.remover == Remover::Client {
+            self.name_with(ResetNeed::New { own: entry.next.origin }, entry)?;
+        }
+        let is_total = carries_all && entry.seen.context.is_none();
+        entry.removals.push(BulkRemoval { kind: self.kind, seen: entry.seen.seen_ops(), spared: None, is_total });
+        Ok(())
+    }
+
+    /// Names the elements that have this need. Returns whether the budget had room for all.
+    fn name_with(&mut self, need: ResetNeed, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
+        if !self.kind.has_increments() {
+            return Ok(true);
+        }
+        for record in entry.records.elements_with(need, &entry.key, self.kind) {
+            let (name, record) = record?;
+            if !need.applies_to(&record) || self.named.contains(&name) {
+                continue;
+            }
+            let replacement = match self.remover {
+                Remover::Client => entry.replace_seen(&record),
+                Remover::Node => entry.next.discard(&record, |sibling| !sibling.value.is_tombstone()),
+            };
+            let removal = entry.removal_of(name.clone(), replacement);
+            if removal.replaces.is_empty() {
+                continue;
+            }
+            if !entry.budgets.resets.takes(&removal, 0) {
+                entry.notes.lacks_resets = true;
+                return Ok(false);
+            }
+            entry.push(removal, record);
+            self.named.insert(name);
+        }
+        Ok(true)
+    }
 }

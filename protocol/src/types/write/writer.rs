@@ -1,11 +1,12 @@
 //! Chooses how a change becomes an entry.
 
-use super::builder::{EntryBuilder, PreparedEntry, RemovalBudget};
+use super::budget::RemovalBudgets;
+use super::builder::{EntryBuilder, PreparedEntry, RemovalNotes};
 use super::change::{Change, ChangeError};
 use super::legacy::old_keys as legacy;
 use super::next_op::NextOp;
+use super::seen::ClientKnowledge;
 use super::{collection, counter, garbage, key};
-use crate::causality::Dot;
 use crate::types::record::{Horizon, Key, KeyStates, MinProtocol, Siblings};
 
 /// What all entries of an op are made with.
@@ -13,11 +14,10 @@ pub(crate) struct EntryWriter<'a> {
     pub(crate) next: NextOp,
     /// As of the last staged op.
     pub(crate) records: &'a dyn KeyStates,
-    /// Whether the client has seen an op. Its writes and deletes replace nothing else.
-    pub(crate) is_seen: &'a dyn Fn(Dot) -> bool,
+    pub(crate) seen: ClientKnowledge<'a>,
     /// The newest protocol that all peers speak.
     pub(crate) writable: MinProtocol,
-    pub(crate) budget: RemovalBudget,
+    pub(crate) budgets: RemovalBudgets,
 }
 
 impl EntryWriter<'_> {
@@ -29,10 +29,21 @@ impl EntryWriter<'_> {
         siblings: &Siblings,
         horizon: impl FnOnce() -> Option<Horizon>,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
-        let Self { next, records, is_seen, writable, ref mut budget } = *self;
+        let Self { next, records, seen, writable, ref mut budgets } = *self;
         let is_legacy = writable.max(change.min_protocol()) < MinProtocol::V4 && !siblings.has_new_forms();
-        let entry =
-            EntryBuilder { next, records, is_seen, budget, key, siblings, elements: Vec::new(), before: Vec::new() };
+        let entry = EntryBuilder {
+            next,
+            records,
+            seen,
+            writable,
+            budgets,
+            key,
+            siblings,
+            elements: Vec::new(),
+            before: Vec::new(),
+            removals: Vec::new(),
+            notes: RemovalNotes::default(),
+        };
         Ok(Some(match change {
             Change::Set(value, expiry) => key::set(entry, value, expiry)?,
             Change::Delete => key::delete(entry)?,

@@ -56,7 +56,7 @@ kinds! {
     TooManySiblings CONFLICT "too-many-siblings" "Too many siblings",
     NotACounter CONFLICT "not-a-counter" "The key holds a value that is not a counter",
     NotACollection CONFLICT "not-a-collection" "The key holds no collection of this type",
-    CollectionTooLarge CONFLICT "collection-too-large" "A collection is too large for one answer",
+    CollectionTooLarge CONFLICT "collection-too-large" "A collection is too large for one request",
     NotSupportedYet CONFLICT "not-supported-yet" "A node runs an older release",
     CursorGone GONE "cursor-gone" "This node can't go on from the cursor",
     RequestTooLarge PAYLOAD_TOO_LARGE "request-too-large" "The request is too large",

@@ -176,7 +176,7 @@ impl<'a> KeyEntries<'a> {
     /// Appends the entries, the written value last. The removal of hidden elements has none.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces } = self;
-        let is_delete = rests.is_empty() && (entry.elements.is_empty() || !replaces.is_empty());
+        let is_delete = rests.is_empty() && (!entry.changes_elements() || !replaces.is_empty());
         let last = written.or_else(|| is_delete.then(|| EntryView::new(&entry.key, EncodedValue::default())));
         let first = views.len();
         views.extend(rests.into_iter().chain(last));
@@ -189,7 +189,9 @@ impl<'a> KeyEntries<'a> {
 /// Iterates over the types of the collections that an entry writes, or of which it removes elements.
 fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
     let is_changed = |kind: &CollectionType| {
-        entry.collection_type() == Some(*kind) || entry.elements.iter().any(|element| element.name.kind() == *kind)
+        entry.collection_type() == Some(*kind)
+            || entry.removal_of(*kind).is_some()
+            || entry.elements.iter().any(|element| element.name.kind() == *kind)
     };
     CollectionType::ALL.into_iter().filter(is_changed)
 }

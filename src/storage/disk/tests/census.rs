@@ -84,8 +84,15 @@ fn commit_at_random(store: &DiskStorage, log: &mut Log, random: &mut fastrand::R
         }
         siblings.apply_entry(dot, op.hlc, position, &entry, &mut records);
         elements.extend(records.first().map(|record| (key, record.clone())));
-        let changed = entry.elements.iter().map(|element| element.name.clone()).zip(records).collect();
-        let update = KeyUpdate { key: key.into(), before, siblings: siblings.clone(), elements: changed, sum: None };
+        let changed = entry.elements.iter().map(|element| element.name.clone()).zip(records).map(Into::into).collect();
+        let update = KeyUpdate {
+            key: key.into(),
+            before,
+            siblings: siblings.clone(),
+            removals: Vec::new(),
+            elements: changed,
+            sum: None,
+        };
         let op = Arc::new(Op { entries: vec![entry], ..Arc::unwrap_or_clone(op) });
         batch.push(Append { position, op, states: vec![update] });
     }

@@ -121,7 +121,7 @@ fn elements_are_read_in_both_directions_through_restarts() {
         }
         let (low, high) = (some_name(&mut random), some_name(&mut random));
         let (start, end) = (Bound::Excluded(Name::new(Set, &low)), Bound::Included(Name::new(Set, &high)));
-        let range = NameRange { start, end, is_reverse: random.bool() };
+        let range = NameRange { is_reverse: random.bool(), ..NameRange::new(start, end) };
         let mut expected: Vec<_> =
             members.iter().filter(|it| low < **it && **it <= high).map(|it| Name::new(Set, it)).collect();
         if range.is_reverse {

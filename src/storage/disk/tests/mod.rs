@@ -1,6 +1,7 @@
 //! Tests that only concern the store on disk.
 #![allow(clippy::unwrap_used)]
 
+mod bulk_removals;
 mod census;
 mod crash;
 mod damage;

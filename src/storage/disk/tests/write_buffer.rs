@@ -46,7 +46,7 @@ fn read_versions_survive_flushes_and_compactions() {
                     Section::Others => RecordKey::Checkpoint.tag(),
                 };
                 let is_reverse = random.bool();
-                let found = engine.directed_range(&chosen.0, &*key..end, is_reverse).map(Result::unwrap);
+                let found = engine.reader.range(&chosen.0, &*key..end, is_reverse).map(Result::unwrap);
                 let mut found: Vec<_> = found.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
                 if is_reverse {
                     found.reverse();

@@ -72,6 +72,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
             key: (**key).into(),
             before: Default::default(),
             siblings: Siblings::new(vec![sibling]),
+            removals: Vec::new(),
             elements: Vec::new(),
             sum: None,
         }

@@ -38,6 +38,10 @@ fn has_old_form(command: &KeyCommand) -> bool {
 
 impl SmallCluster {
     pub(super) fn request(&mut self, node: usize, call: &KeyCall) -> Judgement {
+        // Such a write may be deferred, too. No other op must overtake it, because the oracle needs to know its past.
+        if let KeyCall::Put { has_context: true, .. } | KeyCall::Delete { has_context: true, .. } = call {
+            self.finish_deferred(node)?;
+        }
         let submission = match *call {
             KeyCall::Commands(ref commands) => self.transact(node, commands)?,
             KeyCall::SetAgain(key, ttl) => {
@@ -165,6 +169,10 @@ impl SmallCluster {
             }
             Some(refusal) => panic!("the write is valid, but {refusal:?}"),
             None => {}
+        }
+        while member.staged.len() == staged && member.replica.has_deferred_work() {
+            self.record.coverage.count("deferred write");
+            member.feed(Input::Resume, self.time);
         }
         let append = member.staged.get(staged).expect("an accepted write is staged").clone();
         let op = format::op::decode(&format::op::encode(&append.op)).expect("as it was encoded");

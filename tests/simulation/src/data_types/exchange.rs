@@ -19,6 +19,10 @@ impl SmallCluster {
         }
         let chosen = choice.and_then(|choice| bits(lacks).nth(choice % lacks.count_ones() as usize));
         self.push(from, to, chosen.map_or(lacks, |number| (self.ops[number].1 | 1 << number) & lacks))?;
+        // Sometimes the next writes meet an op whose bulk removal the node is still scanning.
+        if choice.is_none() || self.rng.bool() {
+            self.finish_deferred(to)?;
+        }
         // Sometimes the next write meets these ops while they are staged.
         if choice.is_some_and(|choice| choice >= 48) { self.observe_staged(to) } else { self.commit(to) }
     }
@@ -30,6 +34,21 @@ impl SmallCluster {
         let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
         let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
         self.receive(to, Input::Push { request: RequestId(0), push })
+    }
+
+    /// Lets a node do one slice of its deferred work, if it has any.
+    pub(super) fn resume(&mut self, node: usize) -> Judgement {
+        if !self.nodes[node].replica.has_deferred_work() {
+            return Ok(());
+        }
+        self.receive(node, Input::Resume)
+    }
+
+    pub(super) fn finish_deferred(&mut self, node: usize) -> Judgement {
+        while self.nodes[node].replica.has_deferred_work() {
+            self.resume(node)?;
+        }
+        Ok(())
     }
 
     /// Gives a node an input that may let it stage ops of its peers. Its appends tell which ops it then holds.
@@ -56,6 +75,7 @@ impl SmallCluster {
     }
 
     pub(super) fn deliver_everywhere(&mut self) -> Judgement {
+        (0..self.nodes.len()).try_for_each(|node| self.finish_deferred(node))?;
         (0..self.nodes.len()).try_for_each(|node| self.commit(node))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(node, 0, None))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))?;

@@ -5,7 +5,7 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
     Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
 };
-use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol};
+use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
@@ -13,7 +13,7 @@ use crate::machine::peers;
 use crate::volume::{Commit, StateBuilder, Volume};
 
 /// The protocol of the forms that upgraded nodes write.
-const CURRENT_PROTOCOL: MinProtocol = MinProtocol::V4;
+const CURRENT_PROTOCOL: MinProtocol = MinProtocol::V5;
 
 pub(super) struct SimulatedMember {
     pub(super) replica: Replica,
@@ -137,7 +137,10 @@ impl SimulatedMember {
 fn replica(id: NodeId, layout: Layout, seed: Seed, recovered: Recovered) -> Replica {
     let peers = peers(id, layout.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
     let mut options = ReplicaOptions::new("simulated", id, peers);
-    options.max_removed_elements = layout.size_limit as u64;
+    let limit = layout.size_limit;
+    options.removal_budgets.small = NamingBudget { elements: limit as u64, bytes: 100 * limit };
+    options.max_trimmed_elements = limit as u64 - 1;
+    options.scan_slice_records = limit;
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;

@@ -107,6 +107,8 @@ impl SmallCluster {
             Move::Request { node, ref call, commits } => {
                 self.record.requests += 1;
                 self.request(node, call)?;
+                self.record.coverage.count_if(self.nodes[node].replica.has_deferred_work(), "request during a scan");
+                self.resume(node)?;
                 return if commits { self.commit(node) } else { Ok(()) };
             }
             Move::NextCommit(node) => self.next_commit(node)?,

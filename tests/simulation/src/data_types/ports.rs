@@ -206,6 +206,9 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
 
 /// `LTRIM`. The `kept` ranks lie within the list. They may be none or all, and the key may have no value.
 pub(super) fn trim(keys: &mut Keyspace<'_>, key: &str, kept: Range<u64>) -> Result<(), KeyspaceError> {
+    if keys.trim_in_bulk(key, kept.clone())? {
+        return Ok(());
+    }
     let kind = CollectionType::List;
     let all = keys.elements(key, kind, &NameRange::of(kind))?.collect::<Result<Vec<_>, _>>()?;
     for (rank, element) in (0..).zip(all) {

@@ -29,6 +29,9 @@ pub(super) fn count_last_op(coverage: &mut Coverage, staged: &[Append]) {
                 _ => {}
             }
         }
+        for removal in &entry.removals {
+            coverage.count(if removal.spared.is_some() { "bulk trim" } else { "bulk removal" });
+        }
         let is_new = entry.meta.is_some();
         let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());
         for sibling in kept.filter(|_| is_new) {

@@ -16,7 +16,7 @@ use crate::types::record::{
     whole_number,
 };
 use crate::types::transaction::{Keyspace, KeyspaceLimits, OpSettings};
-use crate::types::write::{Change, EntryWriter, ExpiryChange, NextOp, RemovalBudget};
+use crate::types::write::{Change, ClientKnowledge, EntryWriter, ExpiryChange, NextOp};
 
 const KEY: &str = "k";
 const FIELD: &[u8] = b"f";
@@ -125,7 +125,11 @@ impl NumberCluster {
     }
 
     fn keys(&self, node: usize) -> Keyspace<'_> {
-        Keyspace::new(&self.nodes[node], LIMITS, self.now).for_op(OpSettings { id: 0, writable: self.writable })
+        Keyspace::new(&self.nodes[node], LIMITS, self.now).for_op(OpSettings {
+            id: 0,
+            writable: self.writable,
+            max_trimmed: 0,
+        })
     }
 
     fn read(&self, node: usize) -> Option<String> {
@@ -151,7 +155,8 @@ impl NumberCluster {
         let dot = Origin::new(NodeId(node as u32), Incarnation(1)).dot(now.0);
         let next = NextOp { origin: Some(dot.origin), counter: dot.counter, hlc: Hlc::at(now), now };
         let records = &self.nodes[node];
-        let mut writer = EntryWriter { next, records, is_seen: &|_| true, writable, budget: RemovalBudget::new(10) };
+        let seen = ClientKnowledge { context: None, held: &Default::default(), ancestry: &Default::default() };
+        let mut writer = EntryWriter { next, records, seen, writable, budgets: Default::default() };
         let horizon = || Some(Horizon::new(now, Some(now)));
         let prepared = writer.entry(KEY.into(), change, &records.key, horizon).ok().flatten().unwrap();
         assert!(prepared.entry.min_protocol() <= writable);

@@ -50,6 +50,11 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.hides(sibling))
     }
 
+    /// Whether the layer has more elements than so many records can remove.
+    pub(crate) fn outlasts(&self, records: u64) -> bool {
+        self.len() > records
+    }
+
     /// Whether a walk shows no element.
     pub(crate) fn shows_nothing<T>(
         &self,
@@ -61,6 +66,21 @@ impl LegacyLayer {
             }
         }
         Ok(true)
+    }
+
+    /// Returns how many elements a walk shows. A clearing may hide any number of records, so under one it only tells 0.
+    pub(crate) fn count<T>(
+        &self,
+        walk: impl Iterator<Item = Result<(Name, Option<T>), Unreadable>>,
+    ) -> Result<Option<u64>, Unreadable> {
+        if self.map.is_none() {
+            return Ok(self.shows_nothing(walk)?.then_some(0));
+        }
+        let mut count = 0;
+        for record in walk {
+            count += u64::from(record?.1.is_some());
+        }
+        Ok(Some(count))
     }
 
     /// Returns the addresses and names of the layer's own elements in a range, in its order.
@@ -125,10 +145,11 @@ pub(crate) fn score_index<'a>(
             Ok(record) => record,
             Err(error) => return Box::new(std::iter::once(Err(error))),
         };
+        let record = scores::for_index(&member, &record);
         let Some(score) = scores::score(&record, &is_shown) else { continue };
         let address = member.by_score(score);
         if range.contains(&address) {
-            sorted.insert(address, scores::for_index(&member, &record));
+            sorted.insert(address, record);
         }
     }
     if range.is_reverse { Box::new(sorted.into_iter().rev().map(Ok)) } else { Box::new(sorted.into_iter().map(Ok)) }

@@ -32,7 +32,7 @@ impl ClearingPlan {
         if shown.all(|head| entry.has_seen(head)) {
             through = through.max(Some(entry.next.now));
         }
-        Self { kind, names_first: through.is_none() || tally.records_of(kind) <= entry.budget.elements, through }
+        Self { kind, names_first: through.is_none() || tally.records_of(kind) <= entry.budgets.small.elements, through }
     }
 
     pub(in crate::types::write) fn write(self, entry: &mut EntryBuilder<'_>) {

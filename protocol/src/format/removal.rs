@@ -1,0 +1,81 @@
+//! Bulk removals: in an op, and in a store until it has freed the space of the removed records.
+
+use std::ops::{Range, RangeInclusive};
+
+use minicbor::bytes::ByteSlice;
+use minicbor::decode::{self, Decoder};
+use minicbor::encode::{self, Encoder, Write};
+use minicbor::{Decode, Encode};
+
+use super::dto::List;
+use super::value::collection_type;
+use super::{FormatError, dto, frame};
+use crate::causality::{Dot, MAX_SEEN_DOTS, SeenOps};
+use crate::types::{BulkRemoval, CollectionType, Name};
+
+const WHAT: &str = "sweep";
+const VERSION: u8 = 1;
+
+/// Type, vector, further dots, spared range, whether it is total.
+type RemovalDto<'a> = (u8, List<'a, Dot>, List<'a, Dot>, Option<(Name, Name)>, bool);
+
+impl<C> Encode<C> for BulkRemoval {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        let Self { kind, seen, spared, is_total } = self;
+        let vector: Vec<_> = seen.vector.entries().collect();
+        let spared = spared.clone().map(RangeInclusive::into_inner);
+        let dto: RemovalDto<'_> = (*kind as u8, List::Borrowed(&vector), List::Borrowed(&seen.dots), spared, *is_total);
+        dto.encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for BulkRemoval {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (kind, vector, dots, spared, is_total): RemovalDto<'_> = from.decode_with(context)?;
+        let seen = SeenOps { vector: vector.into_vec().into_iter().collect(), dots: dots.into_vec() };
+        Ok(Self { kind: collection_type(kind)?, seen, spared: spared.map(|(first, last)| first..=last), is_total })
+    }
+}
+
+/// Returns what is wrong with a removal in the op `own`.
+pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval, own: Dot) -> Option<&'static str> {
+    if seen.dots.len() > MAX_SEEN_DOTS {
+        return Some("a bulk removal names too many dots");
+    }
+    let mut dots = seen.vector.entries().chain(seen.dots.iter().copied());
+    if dots.any(|dot| dot.origin == own.origin && dot.counter >= own.counter) {
+        return Some("it removes what it writes");
+    }
+    let spared = spared.as_ref()?;
+    let is_position = |name: &Name| name.kind() == CollectionType::List && !name.is_legacy();
+    let is_of_list = *kind == CollectionType::List && is_position(spared.start()) && is_position(spared.end());
+    (!is_of_list || spared.is_empty() || *is_total).then_some("a trim has an invalid range")
+}
+
+/// Records of elements that a store must still rewrite.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sweep {
+    /// The removal that hides some of them. `None` if they are only to be moved to their places in format 9.
+    pub removal: Option<BulkRemoval>,
+    /// Their keys in the engine, the next range last.
+    pub ranges: Vec<Range<Vec<u8>>>,
+}
+
+type SweepDto<'a> = (Option<BulkRemoval>, Vec<(&'a ByteSlice, &'a ByteSlice)>);
+
+impl Sweep {
+    pub fn encode(&self) -> Vec<u8> {
+        let ranges = self.ranges.iter().map(|range| (range.start[..].into(), range.end[..].into())).collect();
+        let dto: SweepDto<'_> = (self.removal.clone(), ranges);
+        dto::seal(VERSION, &dto)
+    }
+
+    /// Decodes a sweep; it has at least one range.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (removal, ranges): SweepDto<'_> = dto::read(WHAT, frame::open(WHAT, VERSION, bytes)?)?;
+        if ranges.is_empty() {
+            return Err(FormatError::malformed(WHAT, "it has no range"));
+        }
+        Ok(Self { removal, ranges: ranges.into_iter().map(|(start, end)| start.to_vec()..end.to_vec()).collect() })
+    }
+}

@@ -1,0 +1,174 @@
+//! Applies an entry to the records of its key. Staging and the replay of a log both do that here.
+//!
+//! This needs memory for the entry, and not for the values that it replaces. But a record is written whole, so the concurrent
+//! values that an entry *keeps* are in memory, too. A [`KeptBytes`] limits them.
+
+use std::sync::Arc;
+
+use super::effect::{KeyUpdate, RecordChange, WriteError};
+use super::op::Op;
+use super::removal_scan::RemovalScan;
+use crate::causality::Ancestry;
+use crate::types::{ElementEntry, Entry, Key, KeyStates, KeySummary, Siblings, Unreadable, score_index_changes};
+
+/// About the memory that any changed record takes until it is stored.
+const RECORD_BYTES: usize = 1 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    #[error(transparent)]
+    Unreadable(#[from] Unreadable),
+    #[error("an op would rewrite more than {limit} bytes of concurrent values, some in key '{key}'")]
+    KeepsTooMuch { key: Key, limit: usize },
+}
+
+impl From<ApplyError> for WriteError {
+    fn from(error: ApplyError) -> Self {
+        match error {
+            ApplyError::Unreadable(error) => error.into(),
+            ApplyError::KeepsTooMuch { key, limit } => Self::ContextTooOld { key, limit },
+        }
+    }
+}
+
+/// The memory that ops need for the values that they keep.
+#[derive(Clone, Copy, Debug)]
+pub struct KeptBytes {
+    pub used: usize,
+    most: usize,
+}
+
+impl KeptBytes {
+    /// The limit for one op.
+    pub const DEFAULT_LIMIT: usize = 64 << 20;
+
+    pub fn at_most(most: usize) -> Self {
+        Self { used: 0, most }
+    }
+
+    fn take(&mut self, key: &Key, bytes: usize) -> Result<(), ApplyError> {
+        self.used += bytes;
+        if self.used > self.most {
+            Err(ApplyError::KeepsTooMuch { key: key.clone(), limit: self.most })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Fails as soon as the members that a scan has found to get another score are too many.
+    pub(super) fn check(mut self, scan: &RemovalScan) -> Result<(), ApplyError> {
+        self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
+    }
+}
+
+/// The keys of an op's entries, in their order.
+pub(super) struct OpBefore {
+    pub(super) keys: Vec<KeyBefore>,
+    pub(super) kept: KeptBytes,
+}
+
+impl OpBefore {
+    pub(super) fn new(entries: usize, max_kept_bytes: usize) -> Self {
+        Self { keys: Vec::with_capacity(entries), kept: KeptBytes::at_most(max_kept_bytes) }
+    }
+}
+
+/// A key as it is before an entry that writes it.
+#[derive(Debug)]
+pub struct KeyBefore {
+    pub(super) summary: KeySummary,
+    /// Its siblings; may be empty if the entry replaces them all.
+    siblings: Siblings,
+    /// The record of each element that the entry names.
+    pub(super) elements: Vec<Siblings>,
+    /// One for each bulk removal.
+    scans: Vec<RemovalScan>,
+    /// What these change in the score index, apart from the records that they hide.
+    rescored: Vec<RecordChange>,
+}
+
+impl KeyBefore {
+    pub(super) fn new(summary: KeySummary, siblings: Siblings, elements: Vec<Siblings>) -> Self {
+        Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new() }
+    }
+
+    /// Reads all that an entry needs, however long that takes.
+    pub fn read(
+        entry: &Entry,
+        records: &dyn KeyStates,
+        ancestry: &Ancestry,
+        kept: &mut KeptBytes,
+    ) -> Result<Self, ApplyError> {
+        let mut key = Self::read_named(entry, records, kept)?;
+        for removal in &entry.removals {
+            let mut scan = RemovalScan::new(&entry.key, removal, &Arc::new(ancestry.clone()));
+            scan.advance(records, &mut { usize::MAX })?;
+            key.add_scan(scan, records, kept)?;
+        }
+        Ok(key)
+    }
+
+    /// Reads the key, and the elements that the entry names.
+    pub(super) fn read_named(entry: &Entry, records: &dyn KeyStates, kept: &mut KeptBytes) -> Result<Self, ApplyError> {
+        let siblings = records.siblings_in_line(&entry.key)?;
+        let mut elements = vec![Siblings::default(); entry.elements.len()];
+        if !siblings.tally.is_empty() {
+            for (element, record) in entry.elements.iter().zip(&mut elements) {
+                *record = needed_part(element, records.element(&entry.key, &element.name)?);
+                kept.take(&entry.key, record.size().saturating_sub(RECORD_BYTES))?;
+            }
+        }
+        Ok(Self::new(siblings.summary(), siblings, elements))
+    }
+
+    /// Adds the finished scan of one of the entry's bulk removals.
+    pub(super) fn add_scan(
+        &mut self,
+        scan: RemovalScan,
+        records: &dyn KeyStates,
+        kept: &mut KeptBytes,
+    ) -> Result<(), ApplyError> {
+        kept.take(&scan.key, scan.rescored.len() * RECORD_BYTES)?;
+        for member in &scan.rescored {
+            let before = records.element(&scan.key, member)?;
+            let after = scan.mask.apply(member, before.clone());
+            self.rescored.extend(score_index_changes(member, &before, &after).into_iter().map(RecordChange::from));
+        }
+        self.scans.push(scan);
+        Ok(())
+    }
+
+    /// Applies the entry of an op that has this position in the log: first its bulk removals, then the rest.
+    pub fn apply(self, op: &Op, position: u64, entry: &Entry) -> KeyUpdate {
+        let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes } = self;
+        debug_assert_eq!(scans.len(), entry.removals.len());
+        let mut records = stored.clone();
+        let mut removals = Vec::new();
+        for mut scan in scans {
+            for (element, record) in entry.elements.iter().zip(&mut records) {
+                *record = scan.apply_to_named(&element.name, std::mem::take(record));
+            }
+            removals.push(scan.finish(&mut siblings.tally));
+        }
+        siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
+        changes.reserve_exact(records.len());
+        for ((ElementEntry { name, .. }, before), after) in entry.elements.iter().zip(stored).zip(records) {
+            if before.is_empty() && after.is_empty() {
+                continue;
+            }
+            let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
+            changes.extend(score_index_changes(name, &indexed, &after).into_iter().map(RecordChange::from));
+            changes.push(RecordChange { name: name.clone(), before, after });
+        }
+        KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }
+    }
+}
+
+/// Returns what an entry needs of an element's record: nothing if it leaves the record as it is.
+fn needed_part(element: &ElementEntry, record: Siblings) -> Siblings {
+    let is_replaced = |dot| element.replaces.contains(&dot);
+    if element.value.is_none() && !record.dots().any(is_replaced) {
+        return Siblings::default();
+    }
+    record.outlined(is_replaced)
+}

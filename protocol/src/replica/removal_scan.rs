@@ -1,0 +1,263 @@
+//! Finds out what a [bulk removal](crate::types::BulkRemoval) takes from this node's records, and what survives it.
+//!
+//! The tally needs the numbers. Readers need the *gaps*, or they would walk over all removed records. If the writer had seen all
+//! that the key holds, the ends of the collection tell both. Otherwise the scan reads every record once, in slices. Other ops may
+//! change the key between two slices; the scan then corrects its findings.
+
+use std::collections::BTreeSet;
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+
+use super::effect::{AppliedRemoval, Gap, KeyUpdate, RecordChange};
+use crate::causality::Ancestry;
+use crate::types::{
+    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordGroup, RemovalMask, Siblings, Tally, Unreadable,
+};
+
+/// A scan keeps so many of the longest gaps.
+const MAX_GAPS: usize = 64;
+/// Reading so many bytes of a value counts as one more record.
+const BYTES_PER_RECORD: usize = 4 << 10;
+
+#[derive(Debug)]
+pub(super) struct RemovalScan {
+    pub(super) key: Key,
+    pub(super) mask: Arc<RemovalMask>,
+    progress: ScanProgress,
+    /// The classes of the records that lose values, before and after the removal.
+    taken: Tally,
+    left: Tally,
+    /// At least the members of a sorted set that lose some of their values, and so may get another score.
+    pub(super) rescored: BTreeSet<Name>,
+    ranges: Vec<ScannedRange>,
+    gaps: Vec<Gap>,
+    /// The gap that ends with the last record that was read.
+    open_gap: Option<Gap>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum ScanProgress {
+    NotBegun,
+    /// The findings hold for the records that were read.
+    Reading,
+    /// Nothing survives, so no record was counted. The findings hold until the key changes.
+    Skipped,
+}
+
+#[derive(Debug)]
+struct ScannedRange {
+    all: NameRange,
+    unread: Option<NameRange>,
+    /// From the first to the last record that loses values.
+    extent: Option<RangeInclusive<Name>>,
+}
+
+impl RemovalScan {
+    pub(super) fn new(key: &Key, removal: &BulkRemoval, ancestry: &Arc<Ancestry>) -> Self {
+        Self::of_mask(key.clone(), RemovalMask { removal: removal.clone(), ancestry: ancestry.clone() }.into())
+    }
+
+    fn of_mask(key: Key, mask: Arc<RemovalMask>) -> Self {
+        let unread = |all: NameRange| ScannedRange { unread: Some(all.clone()), all, extent: None };
+        Self {
+            ranges: mask.ranges().into_iter().map(unread).collect(),
+            key,
+            mask,
+            progress: ScanProgress::NotBegun,
+            taken: Tally::default(),
+            left: Tally::default(),
+            rescored: BTreeSet::new(),
+            gaps: Vec::new(),
+            open_gap: None,
+        }
+    }
+
+    pub(super) fn restart(&mut self) {
+        *self = Self::of_mask(self.key.clone(), self.mask.clone());
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.ranges.iter().all(|range| range.unread.is_none())
+    }
+
+    fn kind(&self) -> CollectionType {
+        self.mask.removal.kind
+    }
+
+    /// Reads at most `budget` records, and subtracts them from it.
+    pub(super) fn advance(&mut self, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
+        if self.progress == ScanProgress::NotBegun {
+            self.progress = ScanProgress::Reading;
+            // Each write of an element leaves a sibling in the key's record, and only a later op replaces that.
+            let key = records.siblings_in_line(&self.key)?;
+            if self.mask.removal.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
+                return self.skip(key.tally.value_groups(self.kind()).into(), records);
+            }
+        }
+        for index in 0..self.ranges.len() {
+            self.read_range(index, records, budget)?;
+        }
+        Ok(())
+    }
+
+    /// Finishes the scan for a trim of this node, which spares so many records, if that is quicker than reading the others.
+    pub(super) fn skip_own_trim(&mut self, count: u64, records: &dyn KeyStates) -> Result<(), Unreadable> {
+        let Some((first, last)) = self.mask.removal.spared.clone().map(RangeInclusive::into_inner) else {
+            return Ok(());
+        };
+        let mut taken = Tally::from(records.siblings_in_line(&self.key)?.tally.value_groups(self.kind()));
+        if let &[only] = taken.groups() {
+            taken.subtract(RecordGroup { count, ..only });
+        } else if count <= taken.records() / 2 {
+            for record in records.elements(&self.key, &NameRange::inclusive(first, last)) {
+                let (name, record) = record?;
+                taken.change(self.kind(), record.class(&name), None);
+            }
+        } else {
+            return Ok(());
+        }
+        self.skip(taken, records)
+    }
+
+    /// Finishes the scan of a removal that takes all values in its ranges.
+    fn skip(&mut self, taken: Tally, records: &dyn KeyStates) -> Result<(), Unreadable> {
+        for range in &mut self.ranges {
+            range.unread = None;
+            if let Some((first, _)) = records.elements(&self.key, &range.all).next().transpose()?
+                && let Some((last, _)) =
+                    records.elements(&self.key, &range.all.clone().reversed()).next().transpose()?
+            {
+                range.extent = Some(first.clone()..=last.clone());
+                self.gaps.push(Gap { names: NameRange::inclusive(first, last), records: taken.records() });
+            }
+        }
+        self.taken = taken;
+        self.progress = ScanProgress::Skipped;
+        Ok(())
+    }
+
+    fn read_range(&mut self, index: usize, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
+        let Some(unread) = self.ranges[index].unread.take_if(|_| *budget > 0) else { return Ok(()) };
+        for record in records.elements(&self.key, &unread) {
+            let (name, record) = record?;
+            if self.count(index, &name, &record) {
+                self.close_gap();
+            } else {
+                self.extend_gap(&name);
+            }
+            *budget = budget.saturating_sub(1 + record.size() / BYTES_PER_RECORD);
+            if *budget == 0 {
+                self.ranges[index].unread = Some(unread.after(name));
+                return Ok(());
+            }
+        }
+        self.close_gap();
+        Ok(())
+    }
+
+    /// Adds a record of the range `index` to the findings. Returns whether a value of it survives.
+    fn count(&mut self, index: usize, name: &Name, record: &Siblings) -> bool {
+        let left = self.mask.apply(name, record.clone());
+        if left.len() == record.len() {
+            return left.has_value();
+        }
+        let extent = &mut self.ranges[index].extent;
+        *extent = Some(match extent.take().map(RangeInclusive::into_inner) {
+            Some((first, last)) => first.min(name.clone())..=last.max(name.clone()),
+            None => name.clone()..=name.clone(),
+        });
+        if !name.is_by_score() {
+            self.taken.change(name.kind(), None, record.class(name));
+            self.left.change(name.kind(), None, left.class(name));
+            if name.kind() == CollectionType::SortedSet && left.has_value() {
+                self.rescored.insert(name.clone());
+            }
+        }
+        left.has_value()
+    }
+
+    fn uncount(&mut self, name: &Name, record: &Siblings) {
+        let left = self.mask.apply(name, record.clone());
+        if left.len() < record.len() && !name.is_by_score() {
+            self.taken.change(name.kind(), record.class(name), None);
+            self.left.change(name.kind(), left.class(name), None);
+        }
+    }
+
+    fn extend_gap(&mut self, name: &Name) {
+        match &mut self.open_gap {
+            Some(gap) => {
+                gap.names.end = Bound::Included(name.clone());
+                gap.records += 1;
+            }
+            None => self.open_gap = Some(Gap { names: NameRange::inclusive(name.clone(), name.clone()), records: 1 }),
+        }
+    }
+
+    fn close_gap(&mut self) {
+        if let Some(gap) = self.open_gap.take() {
+            self.add_gap(gap);
+        }
+    }
+
+    fn add_gap(&mut self, gap: Gap) {
+        let place = self.gaps.partition_point(|other| other.records >= gap.records);
+        self.gaps.insert(place, gap);
+        self.gaps.truncate(MAX_GAPS);
+    }
+
+    /// Takes a record with a surviving value out of its gap.
+    fn split_gap(&mut self, name: &Name) {
+        if self.open_gap.as_ref().is_some_and(|gap| gap.names.contains(name)) {
+            self.close_gap();
+        }
+        let Some(place) = self.gaps.iter().position(|gap| gap.names.contains(name)) else { return };
+        let Gap { names, records } = self.gaps.remove(place);
+        for names in names.without(&NameRange::inclusive(name.clone(), name.clone())) {
+            self.add_gap(Gap { names, records: records / 2 });
+        }
+    }
+
+    /// Corrects the findings after another op has changed the key.
+    pub(super) fn note(&mut self, update: &KeyUpdate) {
+        if self.progress == ScanProgress::Skipped || !update.removals.is_empty() {
+            return self.restart();
+        }
+        for RecordChange { name, before, after } in &update.elements {
+            let Some(index) = self.ranges.iter().position(|range| range.all.contains(name)) else { continue };
+            if self.ranges[index].unread.as_ref().is_some_and(|unread| unread.contains(name)) {
+                continue;
+            }
+            self.uncount(name, before);
+            if self.count(index, name, after) {
+                self.split_gap(name);
+            }
+        }
+    }
+
+    /// Returns what the removal leaves of a record that its entry names. Only such a record can keep a tombstone if the scan
+    /// was skipped, so this counts it.
+    pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
+        let siblings = record.len();
+        let left = self.mask.apply(name, record);
+        if self.progress == ScanProgress::Skipped && left.len() < siblings {
+            debug_assert!(!left.has_value(), "the writer has seen all values");
+            self.left.change(name.kind(), None, left.class(name));
+        }
+        left
+    }
+
+    /// Applies the findings to the tally of the key.
+    pub(super) fn finish(self, tally: &mut Tally) -> AppliedRemoval {
+        debug_assert!(self.is_done() && self.open_gap.is_none());
+        for group in self.taken.groups() {
+            tally.subtract(*group);
+        }
+        for group in self.left.groups() {
+            tally.add(*group);
+        }
+        let extents = self.ranges.into_iter().filter_map(|range| range.extent.map(RangeInclusive::into_inner));
+        let extents = extents.map(|(first, last)| NameRange::inclusive(first, last)).collect();
+        AppliedRemoval { mask: self.mask, extents, gaps: self.gaps }
+    }
+}

@@ -1,0 +1,60 @@
+//! Bulk removals: an entry removes many elements without naming them.
+//!
+//! The entry says which ops its writer had seen, and takes each value that one of these wrote. Every node has these ops before
+//! it applies the entry, so that equals naming the values by their dots:
+//!
+//! ```text
+//! op   command                     entry                        elements after all ops so far
+//! a1   RPUSH q x y                 x, y                         a1: x   a1: y
+//! b1   RPUSH q z                   z                            a1: x   a1: y   b1: z
+//! a2   DEL q (unaware of b1)       bulk removal, seen {a: 1}                    b1: z
+//! ```
+//!
+//! The entry leaves no replicated record. A node hides the values behind a [`RemovalMask`] until it has freed their space.
+
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+
+use super::address::{Name, NameRange};
+use super::data_type::CollectionType;
+use super::entry::BulkRemoval;
+use super::siblings::{Sibling, Siblings};
+use crate::causality::Ancestry;
+
+/// Shows records as they are after a bulk removal. It never hides a later write, so it may be applied any number of times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemovalMask {
+    pub removal: BulkRemoval,
+    /// Knows at least the incarnations that the writer had seen.
+    pub ancestry: Arc<Ancestry>,
+}
+
+impl RemovalMask {
+    /// Returns the ranges from which the removal takes values, that of the score index included.
+    pub fn ranges(&self) -> Vec<NameRange> {
+        let kind = self.removal.kind;
+        match self.removal.spared.clone().map(RangeInclusive::into_inner) {
+            Some((first, last)) => {
+                vec![NameRange { end: Bound::Excluded(first), ..NameRange::of(kind) }, NameRange::of(kind).after(last)]
+            }
+            None if kind == CollectionType::SortedSet => vec![NameRange::of(kind), NameRange::in_order(kind)],
+            None => vec![NameRange::of(kind)],
+        }
+    }
+
+    pub(crate) fn has_seen(&self, sibling: &Sibling) -> bool {
+        self.removal.seen.covers(sibling.dot, &self.ancestry)
+    }
+
+    /// Returns what the removal leaves of a record.
+    pub fn apply(&self, name: &Name, record: Siblings) -> Siblings {
+        let is_spared = self.removal.spared.as_ref().is_some_and(|spared| spared.contains(name));
+        if name.kind() != self.removal.kind || name.is_legacy() || is_spared {
+            return record;
+        }
+        let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);
+        let left = Siblings::new(record.iter().filter(stays).cloned().collect());
+        // The score index lists only members.
+        if name.is_by_score() && !left.has_value() { Siblings::default() } else { left }
+    }
+}

@@ -1,0 +1,205 @@
+//! Garbage collection of elements. A *sweep* rewrites the records in some ranges as readers see them, and then drops its mask.
+//! That changes nothing for readers, so it needs no op and no peer. Another sweep migrates the records of format 8.
+//!
+//! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use lsm_tree::UserKey;
+
+use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
+use super::masks::ElementState;
+use super::read;
+use crate::format::removal::Sweep;
+use crate::storage::StorageError;
+use crate::storage::disk::engine::{Engine, EngineWrite};
+use crate::storage::disk::read_versions::ReadVersion;
+use crate::storage::disk::record::{self, RecordKey, RecordRange};
+use crate::types::{Name, RemovalMask};
+
+/// What one step reads. Commits wait only while it writes.
+const STEP_RECORDS: usize = 1_024;
+const STEP_BYTES: usize = 8 << 20;
+
+/// Records of the engine; `None` deletes one.
+type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+/// The unfinished sweeps with their ids. They take turns.
+#[derive(Default)]
+pub(in crate::storage::disk) struct SweepQueue(Mutex<VecDeque<(u64, Sweep)>>);
+
+impl SweepQueue {
+    pub(in crate::storage::disk) fn len(&self) -> usize {
+        self.lock().len()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(u64, Sweep)>> {
+        // A panic can't leave the queue inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One step of a sweep. Steps must not overlap.
+pub(in crate::storage::disk) struct SweepStep {
+    id: u64,
+    sweep: Sweep,
+    version: ReadVersion,
+    /// The records that must be rewritten. Those of elements have their rewrites as of `version`.
+    found: Vec<(UserKey, Option<Rewrites>)>,
+    /// Where the next step continues, unless the range is done.
+    next: Option<Vec<u8>>,
+}
+
+impl Engine {
+    /// Returns the id of the sweep.
+    pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
+        let id = self.unique_number();
+        write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
+        self.sweeps.lock().push_back((id, sweep));
+        id
+    }
+
+    /// Reads the layout and the sweeps from the tables.
+    pub(in crate::storage::disk) fn recover_sweeps(&self) -> Result<(), StorageError> {
+        let version = self.now();
+        if self.get(&version, &RecordKey::Layout.encode())?.is_none() {
+            return Ok(());
+        }
+        let mut state = ElementState::default();
+        state.layout = ElementLayout::Format9;
+        let ancestry = Arc::new(self.ancestry(&version)?);
+        let RecordRange { first, end } = RecordRange::sweeps();
+        for record in self.range(&version, &*first..&*end) {
+            let (key, value) = record?;
+            let id = record::read_sweep_key(&key)?;
+            let sweep = Sweep::decode(&value).map_err(|error| StorageError::damaged("a sweep", error))?;
+            match sweep.removal.clone() {
+                Some(removal) => {
+                    let mask = RemovalMask { removal, ancestry: ancestry.clone() };
+                    state.add_mask(prefix_of(&sweep.ranges[0].start)?, id, mask.into());
+                }
+                None => state.layout = ElementLayout::Migrating,
+            }
+            self.sweeps.lock().push_back((id, sweep));
+        }
+        self.versions.change_elements(|recovered| *recovered = state);
+        Ok(())
+    }
+}
+
+fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
+    ElementPrefix::of_stored(stored).ok_or_else(|| StorageError::damaged("an element", "its key is invalid"))
+}
+
+impl SweepStep {
+    /// Call between writes.
+    pub(in crate::storage::disk) fn begin(engine: &Engine) -> Option<Self> {
+        let mut sweeps = engine.sweeps.lock();
+        let (id, sweep) = sweeps.front()?.clone();
+        sweeps.rotate_left(1);
+        Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
+    }
+
+    /// Reads the next records. Writes may go on meanwhile.
+    pub(in crate::storage::disk) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
+        let range = self.sweep.ranges.last().expect("a sweep has a range");
+        let mut bytes = 0;
+        for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
+            let (key, value) = record?;
+            if count == STEP_RECORDS || bytes >= STEP_BYTES {
+                self.next = Some(key.to_vec());
+                break;
+            }
+            bytes += value.len();
+            let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
+            if !rewrites.is_empty() {
+                // A record of the reset index is empty, and depends on another.
+                self.found.push((key, (!value.is_empty()).then_some(rewrites)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rewrites the records that were found, and stores the progress. Call between writes.
+    pub(in crate::storage::disk) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
+        let now = engine.now();
+        let buffer = &now.buffers[0];
+        let has_all_writes = Arc::ptr_eq(buffer, &self.version.buffers[0]);
+        let mut all = Rewrites::new();
+        for (key, rewrites) in std::mem::take(&mut self.found) {
+            if let Some(still_valid) = rewrites.filter(|_| has_all_writes && !buffer.has_key(&key)) {
+                all.extend(still_valid);
+            } else if let Some(value) = engine.get(&now, &key)? {
+                all.extend(self.rewrites(engine, &now, &key, &value)?);
+            }
+        }
+        let write = engine.begin_write();
+        for (key, value) in all {
+            write.put(&key, value.as_deref());
+        }
+        self.store_progress(engine, &write)
+    }
+
+    fn store_progress(self, engine: &Engine, write: &EngineWrite) -> Result<(), StorageError> {
+        let Self { id, mut sweep, next, .. } = self;
+        let range = sweep.ranges.pop().expect("a sweep has a range");
+        sweep.ranges.extend(next.map(|next| next..range.end));
+        let mut sweeps = engine.sweeps.lock();
+        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
+        if !sweep.ranges.is_empty() {
+            write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
+            sweeps[place].1 = sweep;
+            return Ok(());
+        }
+        let masked = sweep.removal.map(|_| prefix_of(&range.start)).transpose()?;
+        write.put(&RecordKey::Sweep(id).encode(), None);
+        sweeps.remove(place);
+        engine.versions.change_elements(|state| match masked {
+            Some(prefix) => state.remove_mask(&prefix, id),
+            None => state.layout = ElementLayout::Format9,
+        });
+        Ok(())
+    }
+
+    /// Returns the writes after which a record of the engine is as readers see it, and in its place.
+    fn rewrites(
+        &self,
+        engine: &Engine,
+        version: &ReadVersion,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Rewrites, StorageError> {
+        let prefix = prefix_of(key)?;
+        match prefix.place(key) {
+            Some(ElementPlace::Value(name)) => self.rewrites_of_element(engine, version, &prefix, &name, value),
+            Some(ElementPlace::ResetIndex(name)) => {
+                let record = read::element(&engine.reader, version, &prefix, &name)?;
+                let is_stale = !prefix.listings(&name, &record).contains(&key.to_vec());
+                Ok(Vec::from_iter(is_stale.then(|| (key.to_vec(), None))))
+            }
+            Some(ElementPlace::Tombstone(_)) | None => Ok(Rewrites::new()),
+        }
+    }
+
+    fn rewrites_of_element(
+        &self,
+        engine: &Engine,
+        version: &ReadVersion,
+        prefix: &ElementPrefix,
+        name: &Name,
+        value: &[u8],
+    ) -> Result<Rewrites, StorageError> {
+        let stored = read::decode(&engine.reader, prefix, value)?;
+        let shown = version.elements.masks_of(prefix).apply(name, stored.clone());
+        let mut rewrites = Rewrites::new();
+        if shown.len() < stored.len() || !shown.has_value() {
+            let put = |key: &[u8], value: Option<&[u8]>| rewrites.push((key.into(), value.map(Into::into)));
+            prefix.change(version.elements.layout, name, &stored, &shown, put);
+        }
+        if self.sweep.removal.is_none() && may_have_resets(name) {
+            rewrites.extend(prefix.listings(name, &shown).into_iter().map(|key| (key, Some(Vec::new()))));
+        }
+        Ok(rewrites)
+    }
+}

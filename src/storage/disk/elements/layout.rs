@@ -1,0 +1,174 @@
+//! Where the records of a key's elements lie in the engine. All begin with the same prefix.
+//!
+//! | after the prefix | holds |
+//! |---|---|
+//! | address | an element with a value, or a record of the score index |
+//! | `0x90`, address | an element that has only tombstones. No walk over the values meets it |
+//! | `0x91`, type, address | nothing: says that the element [carries resets](ResetNeed::Carried) |
+//! | `0x92`, type, origin, address | nothing: says that the element has a part of this origin |
+//!
+//! The last two are the *reset index*. Format 8 has only the first row, also for tombstones.
+
+use std::ops::{Bound, Range};
+
+use crate::causality::Origin;
+use crate::format;
+use crate::storage::disk::record::{self, RecordKey};
+use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
+
+const TOMBSTONES: u8 = 0x90;
+const CARRIED: u8 = 0x91;
+const PARTS: u8 = 0x92;
+
+/// How far an engine has come from format 8 to format 9.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::storage::disk) enum ElementLayout {
+    #[default]
+    Format8,
+    /// Writes follow format 9, and a sweep moves the older records.
+    Migrating,
+    Format9,
+}
+
+/// What the engine's keys of one client's key begin with.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::storage::disk) struct ElementPrefix(Vec<u8>);
+
+/// What a key of the engine stands for.
+pub(super) enum ElementPlace {
+    Value(Name),
+    Tombstone(Name),
+    ResetIndex(Name),
+}
+
+/// Whether a record may have only tombstones, or be in the reset index.
+pub(super) fn may_have_resets(name: &Name) -> bool {
+    name.kind().has_increments() && !name.is_by_score() && !name.is_legacy()
+}
+
+fn is_tombstone(record: &Siblings) -> bool {
+    !record.is_empty() && !record.has_value()
+}
+
+impl ElementPrefix {
+    pub(in crate::storage::disk) fn new(key: &str) -> Self {
+        Self(RecordKey::Element(key, &[]).encode().into())
+    }
+
+    /// Returns the prefix of one of the engine's keys.
+    pub(super) fn of_stored(stored: &[u8]) -> Option<Self> {
+        Some(Self(record::element_prefix(stored)?.into()))
+    }
+
+    /// Reads a key of the engine that has this prefix.
+    pub(super) fn place(&self, stored: &[u8]) -> Option<ElementPlace> {
+        match stored.get(self.0.len()..)? {
+            [TOMBSTONES, name @ ..] => Name::from_bytes(name).map(ElementPlace::Tombstone),
+            [CARRIED, _, name @ ..] => Name::from_bytes(name).map(ElementPlace::ResetIndex),
+            [PARTS, _, rest @ ..] => Name::from_bytes(rest.get(record::PAIR_BYTES..)?).map(ElementPlace::ResetIndex),
+            name => Name::from_bytes(name).map(ElementPlace::Value),
+        }
+    }
+
+    /// Returns the client's key for a message. Of a long key, the prefix has only a hash.
+    pub(super) fn key_text(&self) -> &str {
+        std::str::from_utf8(&self.0[1..self.0.len() - 1]).unwrap_or("…")
+    }
+
+    fn with(&self, area: &[u8], rest: &[u8]) -> Vec<u8> {
+        [&self.0, area, rest].concat()
+    }
+
+    pub(super) fn value(&self, name: &Name) -> Vec<u8> {
+        self.with(&[], name.as_bytes())
+    }
+
+    pub(super) fn tombstone(&self, name: &Name) -> Vec<u8> {
+        self.with(&[TOMBSTONES], name.as_bytes())
+    }
+
+    pub(super) fn values(&self, names: &NameRange) -> Range<Vec<u8>> {
+        self.range(&[], names)
+    }
+
+    pub(super) fn tombstones(&self, names: &NameRange) -> Range<Vec<u8>> {
+        self.range(&[TOMBSTONES], names)
+    }
+
+    fn range(&self, area: &[u8], names: &NameRange) -> Range<Vec<u8>> {
+        let after = |name: &Name| [&self.0, area, name.as_bytes(), &[0]].concat();
+        let start = match &names.start {
+            Bound::Included(name) => self.with(area, name.as_bytes()),
+            Bound::Excluded(name) => after(name),
+            Bound::Unbounded => self.with(area, &[]),
+        };
+        let end = match &names.end {
+            Bound::Included(name) => after(name),
+            Bound::Excluded(name) => self.with(area, name.as_bytes()),
+            Bound::Unbounded => self.with(area, &[TOMBSTONES]),
+        };
+        start..end
+    }
+
+    pub(super) fn reset_index(&self) -> Range<Vec<u8>> {
+        self.with(&[CARRIED], &[])..self.with(&[PARTS + 1], &[])
+    }
+
+    /// Returns the parts of the reset index that list the elements with a need.
+    pub(super) fn listed_for(&self, need: ResetNeed, kind: CollectionType) -> Vec<Range<Vec<u8>>> {
+        let area = if let ResetNeed::Carried = need { CARRIED } else { PARTS };
+        let all = self.with(&[area, kind as u8], &[])..self.with(&[area, kind as u8 + 1], &[]);
+        match need {
+            ResetNeed::New { own: Some(own) } => {
+                vec![all.start..self.part(kind, own, &[]), self.part(kind, own, &[u8::MAX])..all.end]
+            }
+            _ => vec![all],
+        }
+    }
+
+    fn part(&self, kind: CollectionType, origin: Origin, name: &[u8]) -> Vec<u8> {
+        [&self.0[..], &[PARTS, kind as u8], &record::pair(origin.node, origin.incarnation.0), name].concat()
+    }
+
+    /// Returns the keys that a record has in the reset index.
+    pub(super) fn listings(&self, name: &Name, record: &Siblings) -> Vec<Vec<u8>> {
+        let mut keys: Vec<_> =
+            record.parts().map(|part| self.part(name.kind(), part.dot.origin, name.as_bytes())).collect();
+        if ResetNeed::Carried.applies_to(record) {
+            keys.push(self.with(&[CARRIED, name.kind() as u8], name.as_bytes()));
+        }
+        keys
+    }
+
+    /// Calls `put` with each record of the engine that changes with an element; `None` deletes one.
+    pub(super) fn change(
+        &self,
+        layout: ElementLayout,
+        name: &Name,
+        before: &Siblings,
+        after: &Siblings,
+        mut put: impl FnMut(&[u8], Option<&[u8]>),
+    ) {
+        let encoded = (!after.is_empty()).then(|| format::siblings::encode(after));
+        if layout == ElementLayout::Format8 || !may_have_resets(name) {
+            return put(&self.value(name), encoded.as_deref());
+        }
+        if is_tombstone(after) {
+            put(&self.value(name), None);
+            put(&self.tombstone(name), encoded.as_deref());
+        } else {
+            put(&self.value(name), encoded.as_deref());
+            if is_tombstone(before) {
+                put(&self.tombstone(name), None);
+            }
+        }
+        let old = self.listings(name, before);
+        let new = self.listings(name, after);
+        for key in old.iter().filter(|key| !new.contains(key)) {
+            put(key, None);
+        }
+        for key in new.iter().filter(|key| !old.contains(key)) {
+            put(key, Some(&[]));
+        }
+    }
+}

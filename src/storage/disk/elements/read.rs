@@ -1,0 +1,141 @@
+//! Reads the records of elements. No caller sees a value that a bulk removal has taken.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use itertools::Itertools;
+use lsm_tree::{UserKey, UserValue};
+
+use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
+use super::masks::KeyMasks;
+use crate::format;
+use crate::storage::StorageError;
+use crate::storage::disk::empty_ranges::Listing;
+use crate::storage::disk::engine::Engine;
+use crate::storage::disk::read_versions::ReadVersion;
+use crate::storage::disk::tree_reader::TreeReader;
+use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
+
+type Result<T> = std::result::Result<T, StorageError>;
+type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
+
+impl Engine {
+    pub(in crate::storage::disk) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
+        element(&self.reader, version, &ElementPrefix::new(key), name)
+    }
+
+    pub(in crate::storage::disk) fn elements(
+        &self,
+        version: &ReadVersion,
+        key: &str,
+        names: &NameRange,
+    ) -> StoredElements {
+        let walk = ElementWalk::new(self, version, key);
+        let is_reverse = names.is_reverse;
+        let values = walk.prefix.values(names);
+        // A range that is known to have no values may still have tombstones, until a sweep has moved them.
+        let is_settled = version.elements.layout == ElementLayout::Format9 && walk.masks.is_empty();
+        let values: StoredElements = if names.has_tombstones && !is_settled {
+            Box::new(walk.read(&*values.start..&*values.end, is_reverse).map_ok(|(_, element)| element))
+        } else {
+            let walk = walk.clone();
+            let read =
+                move |part: Range<&[u8]>| walk.read(part, is_reverse).filter_ok(|(_, (_, record))| record.has_value());
+            let listing = Listing::new(self.element_gaps.clone(), values, is_reverse, version.seqno, read);
+            Box::new(listing.map_ok(|(_, element)| element))
+        };
+        if !names.has_tombstones {
+            return values;
+        }
+        let tombstones = walk.prefix.tombstones(names);
+        let tombstones = walk.read(&*tombstones.start..&*tombstones.end, is_reverse).map_ok(|(_, element)| element);
+        Box::new(values.merge_by(tombstones, move |value, tombstone| match (value, tombstone) {
+            (Ok((value, _)), Ok((tombstone, _))) => (value < tombstone) != is_reverse,
+            _ => value.is_err(),
+        }))
+    }
+
+    /// See [`KeyStates::elements_with`](crate::types::KeyStates::elements_with).
+    pub(in crate::storage::disk) fn elements_with(
+        &self,
+        version: &ReadVersion,
+        need: ResetNeed,
+        key: &str,
+        kind: CollectionType,
+    ) -> StoredElements {
+        if version.elements.layout != ElementLayout::Format9 {
+            return self.elements(version, key, &NameRange::of(kind));
+        }
+        let walk = ElementWalk::new(self, version, key);
+        let ranges = walk.prefix.listed_for(need, kind);
+        let listed: Vec<_> = ranges.iter().map(|range| self.range(version, &*range.start..&*range.end)).collect();
+        Box::new(listed.into_iter().flatten().map(move |listing| {
+            let name = walk.name(&listing?.0)?;
+            let record = element(&walk.reader, &walk.version, &walk.prefix, &name)?;
+            Ok((name, record))
+        }))
+    }
+}
+
+pub(super) fn element(
+    reader: &TreeReader,
+    version: &ReadVersion,
+    prefix: &ElementPrefix,
+    name: &Name,
+) -> Result<Siblings> {
+    let get = |stored: Vec<u8>| match reader.get(version, &stored)? {
+        Some(record) => decode(reader, prefix, &record),
+        None => Ok(Siblings::default()),
+    };
+    let record = version.elements.masks_of(prefix).apply(name, get(prefix.value(name))?);
+    if record.is_empty() && may_have_resets(name) { get(prefix.tombstone(name)) } else { Ok(record) }
+}
+
+/// The elements of one key. The engine keeps what an iterator reads only while its read version is held.
+struct ElementWalk {
+    reader: Arc<TreeReader>,
+    version: ReadVersion,
+    prefix: ElementPrefix,
+    masks: KeyMasks,
+}
+
+impl ElementWalk {
+    fn new(engine: &Engine, version: &ReadVersion, key: &str) -> Arc<Self> {
+        let prefix = ElementPrefix::new(key);
+        let masks = version.elements.masks_of(&prefix);
+        Arc::new(Self { reader: engine.reader.clone(), version: version.clone(), prefix, masks })
+    }
+
+    /// Iterates over the records of a range that the masks leave something of, each with its key in the engine.
+    fn read(
+        self: &Arc<Self>,
+        range: Range<&[u8]>,
+        is_reverse: bool,
+    ) -> impl Iterator<Item = Result<(UserKey, (Name, Siblings))>> + use<> {
+        let walk = self.clone();
+        let masked = move |record: Result<(UserKey, UserValue)>| {
+            let (stored, bytes) = record?;
+            let name = walk.name(&stored)?;
+            let record = walk.masks.apply(&name, decode(&walk.reader, &walk.prefix, &bytes)?);
+            Ok((stored, (name, record)))
+        };
+        self.reader.range(&self.version, range, is_reverse).map(masked).filter_ok(|(_, (_, record))| !record.is_empty())
+    }
+
+    fn name(&self, stored: &[u8]) -> Result<Name> {
+        match self.prefix.place(stored) {
+            Some(ElementPlace::Value(name) | ElementPlace::Tombstone(name) | ElementPlace::ResetIndex(name)) => {
+                Ok(name)
+            }
+            None => self.reader.damage.track_damage(Err(damaged(&self.prefix, "its address is invalid"))),
+        }
+    }
+}
+
+pub(super) fn decode(reader: &TreeReader, prefix: &ElementPrefix, record: &[u8]) -> Result<Siblings> {
+    reader.damage.track_damage(format::siblings::decode(record).map_err(|error| damaged(prefix, error)))
+}
+
+fn damaged(prefix: &ElementPrefix, problem: impl std::fmt::Display) -> StorageError {
+    StorageError::damaged(format!("an element of key '{}'", prefix.key_text()), problem)
+}

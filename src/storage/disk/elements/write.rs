@@ -1,0 +1,62 @@
+//! Writes the changes of elements to the engine.
+
+use super::layout::{ElementLayout, ElementPrefix};
+use crate::format::removal::Sweep;
+use crate::replica::{AppliedRemoval, RecordChange};
+use crate::storage::disk::engine::{Engine, EngineWrite};
+use crate::storage::disk::record::{RecordKey, RecordRange};
+
+impl Engine {
+    /// Lets all further writes follow format 9, which the directory must have. Call only between writes.
+    pub(in crate::storage::disk) fn begin_format_9(&self) {
+        if self.has_begun_format_9() {
+            return;
+        }
+        let RecordRange { first, end } = RecordRange::elements();
+        let has_elements = self.range(&self.now(), &*first..&*end).next().is_some();
+        let write = self.begin_write();
+        write.put(&RecordKey::Layout.encode(), Some(&[]));
+        if has_elements {
+            self.add_sweep(&write, Sweep { removal: None, ranges: Vec::from([first..end]) });
+        }
+        let layout = if has_elements { ElementLayout::Migrating } else { ElementLayout::Format9 };
+        self.versions.change_elements(|state| state.layout = layout);
+    }
+
+    pub(in crate::storage::disk) fn has_begun_format_9(&self) -> bool {
+        self.versions.elements().layout != ElementLayout::Format8
+    }
+
+    /// Hides what the removals have taken, and plans their sweeps.
+    pub(in crate::storage::disk) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
+        if removals.is_empty() {
+            return;
+        }
+        self.versions.change_elements(|state| {
+            for (key, AppliedRemoval { mask, extents, gaps }) in
+                removals.iter().filter(|(_, removal)| !removal.extents.is_empty())
+            {
+                let prefix = ElementPrefix::new(key);
+                for gap in gaps {
+                    self.element_gaps.removed(write.visible_from(), prefix.values(&gap.names), gap.records);
+                }
+                let mut ranges = Vec::from_iter(mask.removal.kind.has_increments().then(|| prefix.reset_index()));
+                ranges.extend(extents.iter().map(|extent| prefix.values(extent)));
+                let sweep = self.add_sweep(write, Sweep { removal: Some(mask.removal.clone()), ranges });
+                state.add_mask(prefix, sweep, mask.clone());
+            }
+        });
+    }
+
+    /// Call after [`put_removals`](Self::put_removals): the elements may lie in their gaps.
+    pub(in crate::storage::disk) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
+        for (key, changes) in elements {
+            let prefix = ElementPrefix::new(key);
+            for RecordChange { name, before, after } in *changes {
+                prefix.change(write.before.elements.layout, name, before, after, |key, value| write.put(key, value));
+            }
+            let written = changes.iter().filter(|change| change.after.has_value());
+            self.element_gaps.written(write.visible_from(), written.map(|change| prefix.value(&change.name)));
+        }
+    }
+}
