@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use crate::bench::Bench;
 use crate::comparison::{Contender, settle, side_by_side};
 use crate::load::{Amount, KEY, Keys, Pace, Workload, run};
-use crate::process::{PATIENCE, memory};
+use crate::process::memory;
 use crate::report::Row;
 use crate::systems::causeway::{DiskUsage, Launch, Node};
 use crate::systems::{Shape, redis};
@@ -20,8 +20,6 @@ const MIB: f64 = 1024.0 * 1024.0;
 /// During a removal, so many other clients write once in each sample interval, one after the other.
 const OTHER_CLIENTS: usize = 25;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-/// A removal has ended if the disk space is back, and the node has written no op for this long.
-const QUIET: Duration = Duration::from_secs(2);
 const MAX_REMOVAL: Duration = Duration::from_secs(900);
 
 /// The commands of a type of collection.
@@ -80,7 +78,7 @@ impl FilledNode {
     fn start(bench: &mut Bench) -> Result<Self> {
         let (launch, redis_port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
         let node = launch.start(&bench.options.binary)?;
-        // Even the small size is more than one op removes.
+        // Even the small size is more than one op names.
         let large = bench.size(1_000_000, 12_000);
         for commands in &TYPES {
             for size in [SMALL, large] {
@@ -132,19 +130,18 @@ impl FilledNode {
         let (process, port) = (self.node.process.id(), self.redis_port);
         let (memory_before, disk_before) = (memory(process)?, DiskUsage::of(&self.data)?.keys);
         let (progress, answered) = thread::scope(|scope| {
-            let ops = self.node.ops()?;
             let sending = scope.spawn(|| {
                 let began = Instant::now();
                 commands.iter().try_for_each(|command| redis::expect_number(port, command, 1)).map(|()| began.elapsed())
             });
-            let mut progress = RemovalProgress::new(ops, disk_before);
+            let mut progress = RemovalProgress::new(disk_before);
             while !sending.is_finished() {
                 progress.observe(self)?;
             }
             let answered = sending.join().ok().context("the client panicked")??;
             progress.observe(self)?;
             // An expired collection stays for a minute: too long for a smoke test.
-            while !is_smoke && !progress.has_ended() {
+            while !is_smoke && progress.space_back.is_none() {
                 progress.observe(self)?;
             }
             anyhow::Ok((progress, answered))
@@ -156,7 +153,6 @@ impl FilledNode {
         let mut row = Row::new("causeway")
             .with("answered ms", answered.as_secs_f64() * 1e3)
             .with("others' longest wait ms", progress.longest_wait_ms)
-            .with("removed s", progress.last_op.as_secs_f64())
             .with("peak MiB before", memory_before.peak as f64 / MIB)
             .with("peak MiB after", memory(process)?.peak as f64 / MIB)
             .with("keys MB before", disk_before as f64 / 1e6)
@@ -172,19 +168,14 @@ impl FilledNode {
 struct RemovalProgress {
     began: Instant,
     longest_wait_ms: f64,
-    /// The node's ops, without those that the other clients wrote.
-    ops: u64,
-    other_ops: u64,
-    last_op: Duration,
     disk_before: u64,
     /// When the keys first took at most a tenth of `disk_before`.
     space_back: Option<Duration>,
 }
 
 impl RemovalProgress {
-    fn new(ops: u64, disk_before: u64) -> Self {
-        let (began, last_op) = (Instant::now(), Duration::ZERO);
-        Self { began, longest_wait_ms: 0.0, ops, other_ops: 0, last_op, disk_before, space_back: None }
+    fn new(disk_before: u64) -> Self {
+        Self { began: Instant::now(), longest_wait_ms: 0.0, disk_before, space_back: None }
     }
 
     /// Writes as the other clients for a moment, and then takes a sample.
@@ -194,18 +185,9 @@ impl RemovalProgress {
         let pace = Pace::Open(OTHER_CLIENTS as f64 / SAMPLE_INTERVAL.as_secs_f64());
         let outcome = run(&load, OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?;
         self.longest_wait_ms = self.longest_wait_ms.max(outcome.latency_ms(1.0));
-        self.other_ops += outcome.requests;
-        let ops = filled.node.ops()? - self.other_ops;
-        if ops > self.ops {
-            (self.ops, self.last_op) = (ops, self.began.elapsed());
-        }
         if self.space_back.is_none() && DiskUsage::of(&filled.data)?.keys <= self.disk_before / 10 {
             self.space_back = Some(self.began.elapsed());
         }
         Ok(())
-    }
-
-    fn has_ended(&self) -> bool {
-        self.began.elapsed() - self.last_op > if self.space_back.is_some() { QUIET } else { PATIENCE }
     }
 }

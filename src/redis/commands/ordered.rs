@@ -15,6 +15,8 @@ use crate::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, Sp
 
 /// About what the removal of an element takes in an op, besides its name.
 const REMOVAL_BYTES: usize = 64;
+/// A member that many origins have incremented needs a reset for each. A push has room for so many, beside the names.
+const MAX_RESETS: usize = 300_000;
 /// Reading a value to remove it costs about as much as this fraction of its size in the op.
 const READ_BYTES_PER_BYTE: usize = 8;
 
@@ -177,14 +179,17 @@ impl RangeRemoval<'_> {
         most: u64,
     ) -> Result<RemovalBatch> {
         let (mut names, mut bytes, mut read_bytes) = (Vec::new(), 0, 0);
+        let mut all_resets = 0;
         for element in walks.flatten_ok() {
             call.check_duration()?;
-            let Element { name, value, .. } = element??;
+            let Element { name, value, resets, .. } = element??;
             if self.value.is_some_and(|wanted| *wanted != *value) {
                 continue;
             }
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
-            let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.keys.limits().op_bytes / 2;
+            all_resets += resets;
+            let is_full =
+                bytes + read_bytes / READ_BYTES_PER_BYTE > call.keys.limits().op_bytes / 2 || all_resets > MAX_RESETS;
             if is_full && !names.is_empty() && call.transaction.is_none() {
                 return Ok(RemovalBatch { names, is_last: false });
             }

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
+const LONG_SCAN: Duration = Duration::from_millis(50);
+
 /// When there are more ranges, the half that saves least is dropped: by removed records, then by age.
 const MAX_RANGES: usize = 1_024;
 
@@ -317,9 +319,10 @@ where
         let key = found.map(|(key, _)| key.as_ref());
         if let Some(crossed) = (has_skipped || began.elapsed() >= min_scan).then(|| self.crossed(key)).flatten() {
             // A range that was skipped grows with each key that is deleted beside it. Another must be slow twice, because the
-            // thread may have waited for a processor or for the disk.
+            // thread may have waited for a processor or for the disk; unless a second read would cost too much.
             let again = Instant::now();
             if has_skipped
+                || again - began >= LONG_SCAN
                 || ((self.read)(&*crossed.start..&*crossed.end).next().is_none() && again.elapsed() >= min_scan)
             {
                 self.record(crossed);

@@ -29,10 +29,10 @@ async fn long_walks_and_trims_of_several_ops_are_exact() {
         "LINDEX l 5001; LPOS l 7 RANK -9; ZRANK z 04999; ZCOUNT z 1 (9000; ZRANGE z 0 inf BYSCORE LIMIT 7000 1",
         json!(["1", 1_007, 4_999, 8_999, ["07000"]]),
     );
-    client.expect_error("MULTI; LTRIM l 0 0; EXEC", "bytes in one write");
+    client.expect_error("MULTI; ZREMRANGEBYRANK z 0 -2; EXEC", "bytes in one write");
     client.expect(
-        "LTRIM l 1500 -1501; LLEN l; LRANGE l 0 0; LRANGE l -1 -1; LREM l -2 499; LREM l 0 500",
-        json!(["+OK", 7_000, ["500"], ["499"], 2, 7]),
+        "LTRIM l 500 -501; LTRIM l 1000 -1001; LLEN l; LRANGE l 0 0; LRANGE l -1 -1; LREM l -2 499; LREM l 0 500",
+        json!(["+OK", "+OK", 7_000, ["500"], ["499"], 2, 7]),
     );
     client.expect(
         "ZREMRANGEBYRANK z 1 2000; ZREMRANGEBYSCORE z (7000 +inf; ZREMRANGEBYLEX z [02002 (07000",

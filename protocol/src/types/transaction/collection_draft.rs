@@ -20,7 +20,7 @@ pub(super) struct CollectionDraft {
 }
 
 fn element(address: &Name, change: &ElementChange) -> Option<Element> {
-    Some(Element { value: change.value.clone()?, address: address.clone(), name: change.name.clone() })
+    Some(Element { value: change.value.clone()?, address: address.clone(), name: change.name.clone(), resets: 0 })
 }
 
 fn bytes(change: &ElementChange) -> usize {

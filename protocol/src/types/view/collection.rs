@@ -32,6 +32,8 @@ pub struct Element {
     pub name: Arc<[u8]>,
     /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
     pub value: Arc<[u8]>,
+    /// At most how many resets its removal writes; 0 if the transaction has changed the element.
+    pub resets: usize,
 }
 
 impl Element {
@@ -122,7 +124,7 @@ impl Collection {
             }
             let name = name.unwrap_or_else(|| name_of(&address, &record));
             let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
-            Ok((address.clone(), Some(Element { address, name, value })))
+            Ok((address.clone(), Some(Element { address, name, value, resets: resets_of(&record) })))
         }))
     }
 
@@ -142,7 +144,7 @@ impl Collection {
             }
             let record = if address.short().is_some() { record } else { records.element(&key, &address)? };
             let name = name_of(&address, &record);
-            Ok((indexed, Some(Element { address, name, value: score.to_bytes().into() })))
+            Ok((indexed, Some(Element { address, name, value: score.to_bytes().into(), resets: resets_of(&record) })))
         }))
     }
 
@@ -217,6 +219,10 @@ impl Collection {
             _ => number::element_value(record, shown, None),
         }
     }
+}
+
+fn resets_of(record: &Siblings) -> usize {
+    record.parts().count() + record.resets().count()
 }
 
 /// Returns the whole name of an element that is shown.

@@ -53,6 +53,10 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     }
     let replaces_all = random.bool();
     (entry.replaces, entry.touches) = siblings.dots().partition(|_| replaces_all || random.bool());
+    // A key that has records of elements keeps a sibling.
+    if entry.value.is_none() && !siblings.tally.is_empty() {
+        entry.value = Some(Value::Tombstone);
+    }
     if matches!(entry.value, Some(Value::Head(_))) {
         let (name, value) = (Name::new(CollectionType::Hash, b"f"), [Value::Tombstone, "v".into()]);
         entry.elements.push(ElementEntry {

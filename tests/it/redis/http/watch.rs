@@ -9,7 +9,6 @@ use crate::redis::client::Client;
 use crate::redis::{RedisNode, cluster};
 use crate::support::api::{Api, send};
 use crate::support::sse::Events;
-use crate::support::until;
 
 /// A client that keeps a copy by dots alone.
 struct Follower {
@@ -193,7 +192,7 @@ async fn an_event_shows_the_collection_as_it_is_when_it_is_sent() {
 }
 
 #[tokio::test]
-async fn a_large_collection_is_marked_and_its_cleanup_is_silent() {
+async fn a_large_collection_is_marked_and_its_delete_is_one_event() {
     let node = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "1048576")]).await;
     let (api, mut client) = (&node.process.api, node.client());
     for batch in 0..5 {
@@ -207,10 +206,6 @@ async fn a_large_collection_is_marked_and_its_cleanup_is_silent() {
 
     client.call("DEL s");
     client.call("SET s text");
-    let ops =
-        async || api.status().await["vector"].as_object().unwrap().values().filter_map(Value::as_u64).sum::<u64>();
-    // Five batches, `SADD`, the sync, `DEL`, `SET`, and three ops for the elements.
-    until(async || (ops().await >= 12).then_some(()), async || format!("{} ops", ops().await)).await;
     let entries: Vec<_> = follower.sync(api).await.iter().map(brief).collect();
     assert_eq!(entries, [json!([null, null]), json!([null, "text"])]);
     follower.check(api, "s").await;

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::names;
 use crate::redis::client::Client;
-use crate::redis::cluster;
 use crate::redis::costs::SMALL_CACHE;
+use crate::redis::{cluster, until_newer};
 
 const REPLACED_MIB: usize = 128;
 
@@ -78,4 +78,23 @@ async fn hdel_holds_no_values() {
 #[ignore = "takes long"]
 async fn hset_holds_no_old_values() {
     check_memory("HSET k", 1_300, &hset_all(1_300), "HSTRLEN k e00007", "short".len()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn op_beside_large_concurrent_values_arrives_by_state_transfer() {
+    // The limit is 64 MiB.
+    for (fields, needs_state) in [(60, false), (70, true)] {
+        let (mut cluster, ports) = cluster(&[]).await;
+        cluster.nodes[2].crash();
+        cluster.cut_off(0);
+        let [mut here, mut there] = [ports[0], ports[1]].map(Client::connect);
+        write_large_elements(&mut there, "HSET k", fields, 1 << 20, 0);
+        until_newer(&mut here, &mut there).await;
+        here.call(&hset_all(fields));
+        cluster.heal();
+        here.call("SET later 1; WAIT 1 0");
+        there.expect("HGET k e00007; HLEN k; GET later", json!(["short", fields, "1"]));
+        assert_eq!(cluster.nodes[1].log().contains("a state transfer begins"), needs_state);
+    }
 }

@@ -85,7 +85,7 @@ pub(super) fn list_value(name: usize, value: Scalar) -> Vec<u8> {
     [vec![name as u8], bytes(value)].concat()
 }
 
-pub(super) fn named_value(Element { address, name, value }: &Element) -> NamedValue {
+pub(super) fn named_value(Element { address, name, value, .. }: &Element) -> NamedValue {
     let kind = address.kind();
     if kind == CollectionType::List {
         return (value[0].into(), scalar(&value[1..]));
