@@ -13,8 +13,8 @@ use crate::redis::removals::{
 };
 use crate::redis::{cluster_with, expect_everywhere, until_newer};
 use crate::support::cluster::Cluster;
-use crate::support::free_ports;
 use crate::support::process::Launch;
+use crate::support::{free_ports, until};
 
 const OLD_FORMAT: u32 = 8;
 
@@ -160,4 +160,25 @@ async fn node_without_peers_raises_its_format_at_once() {
     let node = launch.start_ready().await;
     until_newest_format(&launch, 0).await;
     assert_eq!(node.api.read("visits").await.as_deref(), Some("1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of release 0.3.0"]
+async fn older_peer_that_was_never_heard_gets_a_bulk_removal_after_its_upgrade() {
+    let (mut cluster, ports) = old_cluster().await;
+    cluster.cut_off(0);
+    cluster.nodes[0].crash();
+    std::fs::remove_dir_all(cluster.launches[0].data_dir(0)).unwrap();
+    switch(&mut cluster, 0, None).await;
+    Client::connect(ports[1]).call("SADD s unseen");
+    let mut client = Client::connect(ports[0]);
+    client.call_in_batches("SADD s", names(MANY));
+    client.call("DEL s");
+    cluster.heal();
+    let advice = "node 1 runs an older release, which can't read this node's writes";
+    until(async || cluster.nodes[0].log().contains(advice).then_some(()), async || cluster.nodes[0].log()).await;
+    for node in 1..NODES {
+        switch(&mut cluster, node, None).await;
+    }
+    expect_everywhere(&cluster, ports, "SMEMBERS s", json!([["unseen"]])).await;
 }
