@@ -173,6 +173,7 @@ pub const TYPES: &[&str] = &[
     "bulk removal",
     "bulk trim",
     "request during a scan",
+    "peer's op during a scan",
     "deferred write",
     "elements over an old map",
     "new part beside an old one",

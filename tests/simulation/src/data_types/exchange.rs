@@ -27,6 +27,14 @@ impl SmallCluster {
         if choice.is_some_and(|choice| choice >= 48) { self.observe_staged(to) } else { self.commit(to) }
     }
 
+    pub(super) fn begin_delivery(&mut self, from: usize, to: usize) -> Judgement {
+        let held = self.nodes[to].held;
+        let is_scanning = self.nodes[to].replica.has_deferred_work();
+        self.push(from, to, self.nodes[from].durable & !held)?;
+        self.record.coverage.count_if(is_scanning && self.nodes[to].held != held, "peer's op during a scan");
+        self.observe_staged(to)
+    }
+
     fn push(&mut self, from: usize, to: usize, ops: OpMask) -> Judgement {
         let sender = &self.nodes[from];
         let (SendOrder { push: digest, .. }, _) =

@@ -117,6 +117,7 @@ impl SmallCluster {
                 self.context = Some((CausalContext::of_state(volume.vector()), *durable));
             }
             Move::Deliver { from, to, choice } => self.deliver(from, to, choice)?,
+            Move::BeginDelivery { from, to } => self.begin_delivery(from, to)?,
             Move::DeliverEverywhere => self.deliver_everywhere()?,
             Move::Remove { node, away, gets_ops } => self.hear_and_remove(node, away, gets_ops)?,
             Move::BeginTransfer { from, to } => self.begin_transfer(from, to),

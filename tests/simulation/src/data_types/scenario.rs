@@ -127,21 +127,32 @@ struct ScenarioGenerator {
 pub fn generate(seed: u64) -> TypesScenario {
     let all = [Types::Unordered, Types::Ordered, Types::Unordered, Types::Ordered, Types::Bulk, Types::Copied];
     let types = all[(seed / 8) as usize % all.len()];
-    generate_with(seed, Forms::of(seed), types)
+    generate_moves(seed, Forms::of(seed), types, true)
 }
 
+/// Generates only random moves, so that the seeds that tests have stored keep their meaning.
 pub fn generate_with(seed: u64, forms: Forms, types: Types) -> TypesScenario {
+    generate_moves(seed, forms, types, false)
+}
+
+fn generate_moves(seed: u64, forms: Forms, types: Types, may_race: bool) -> TypesScenario {
     let mut generator = ScenarioGenerator::new(seed, forms, types);
     let count = generator.rng.usize(16..40);
     let mut moves = Vec::with_capacity(2 * count);
     if forms == Forms::OldAtFirst(Release::V0_2) {
         generator.old_phase(&mut moves);
     }
-    for _ in 0..count {
+    // The race is generated first, because the names for elements of lists run out.
+    let race = if may_race { generator.race_with_a_scan() } else { Vec::new() };
+    for _ in 0..count - race.len() / 2 {
         moves.push((generator.pause(), generator.any_move()));
         if let Some((_, Move::Request { node, .. })) = moves.last().filter(|_| generator.has_slow_disks) {
             moves.extend(generator.rng.bool().then_some((0, Move::NextCommit(*node))));
         }
+    }
+    if !race.is_empty() {
+        let place = generator.rng.usize(0..moves.len());
+        moves.splice(place..place, race.into_iter().map(|next| (generator.duration(100), next)));
     }
     if forms == Forms::OldAtFirst(Release::V0_3) {
         for node in 0..generator.layout.nodes {

@@ -21,6 +21,11 @@ pub enum Move {
         to: usize,
         choice: Option<usize>,
     },
+    /// The receiver gets all ops that it lacks, but scans only the first slice of a bulk removal, and does not commit.
+    BeginDelivery {
+        from: usize,
+        to: usize,
+    },
     DeliverEverywhere,
     /// The node asks its peers, but for the one that is `away`, for their clocks and ops. Then it removes what is due.
     Remove {
