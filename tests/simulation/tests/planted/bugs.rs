@@ -23,7 +23,7 @@ const LINK: &str = "protocol/src/replica/link.rs";
 const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";
 const OP: &str = "protocol/src/replica/op.rs";
 pub(crate) const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
-pub(crate) const SIBLINGS: &str = "protocol/src/types/siblings.rs";
+pub(crate) const SIBLINGS: &str = "protocol/src/types/record/siblings.rs";
 const DUPLICATE_IDS: &str = "protocol/src/replica/duplicate_ids.rs";
 const REPLICA: &str = "protocol/src/replica/mod.rs";
 const STATE_TRANSFER: &str = "protocol/src/replica/state_transfer/mod.rs";
@@ -126,9 +126,9 @@ pub(crate) const BUGS: &[Bug] = &[
         "acknowledged-before-it-is-durable",
         &[at(
             WRITE,
-            "«self.stage(op, keys, OpSource::Client(request, replaces, results), now, effects)»;",
+            "«self.stage(op, before, OpSource::Client(request, replaces, results), now, effects)»;",
             "{
-                self.stage(op, keys, OpSource::Client(request, replaces, results.clone()), now, effects);
+                self.stage(op, before, OpSource::Client(request, replaces, results.clone()), now, effects);
                 let context = crate::causality::CausalContext::of_state(self.staged.clone());
                 let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
                 effects.push(Effect::Written { request, outcome });
@@ -151,8 +151,9 @@ pub(crate) const BUGS: &[Bug] = &[
             "zip(«keys»)",
             "{
                 let mut keys = keys;
-                let others: Vec<Siblings> = keys.iter().rev().map(|key| key.siblings.clone()).collect();
-                keys.iter_mut().zip(others).for_each(|(key, other)| key.siblings = other);
+                let summaries: Vec<_> = keys.iter().map(|key| key.summary).collect();
+                keys.reverse();
+                keys.iter_mut().zip(summaries).for_each(|(key, summary)| key.summary = summary);
                 keys
             }",
         )],
@@ -161,9 +162,9 @@ pub(crate) const BUGS: &[Bug] = &[
     one("delete-replaces-nothing", &[at(WRITE, "_ => Entry::new(key, None, «dots»)", "Vec::new()")]),
     one(
         "one-sibling-replaced",
-        &[at(SIBLINGS, "«!replaces.contains(&sibling.dot)»", "replaces.first() != Some(&sibling.dot)")],
+        &[at(SIBLINGS, "«!replaced.contains(&sibling.dot)»", "replaced.first() != Some(&sibling.dot)")],
     ),
-    one("replaces-what-it-did-not-name", &[at(SIBLINGS, "«!replaces.contains(&sibling.dot)»", "replaces.is_empty()")]),
+    one("replaces-what-it-did-not-name", &[at(SIBLINGS, "«!replaced.contains(&sibling.dot)»", "replaced.is_empty()")]),
     one(
         "siblings-that-stay-are-dropped",
         &[at(
@@ -175,7 +176,7 @@ pub(crate) const BUGS: &[Bug] = &[
     one("latest-is-the-first", &[at(SIBLINGS, "«self.as_slice().last()»", "self.as_slice().first()")]),
     one(
         "newest-is-the-latest",
-        &[at(SIBLINGS, "«self.iter().max_by_key(|sibling| (sibling.hlc, sibling.dot))»", "self.as_slice().last()")],
+        &[at(SIBLINGS, "«self.iter().max_by_key(|sibling| sibling.age())»", "self.as_slice().last()")],
     ),
     // Causal contexts.
     one(
@@ -281,14 +282,14 @@ pub(crate) const BUGS: &[Bug] = &[
     ),
     one(
         "replay-takes-again-what-the-state-has",
-        &[at(INCOMING_STATE, "if !«self.merge.covers(op.dot)» {\n            self.totals", "false")],
+        &[at(INCOMING_STATE, "if «self.merge.covers(op.dot)» { &nothing }", "false")],
     ),
     one(
         "replay-moves-what-came-meanwhile",
         &[at(
             INCOMING_STATE,
-            "«siblings.arrived(op.dot, position)»;",
-            "if !self.merge.covers(op.dot) { siblings.arrived(op.dot, position) }",
+            "«update.siblings.arrived(op.dot, position)»;",
+            "if !self.merge.covers(op.dot) { update.siblings.arrived(op.dot, position) }",
         )],
     ),
     one(

@@ -2,11 +2,13 @@
 
 use crate::bugs::{Bug, IDEMPOTENCY, INCOMING_STATE, SIBLINGS, STATE_MERGE, WRITE, at, one};
 
-const CHANGE: &str = "protocol/src/types/change.rs";
-const LEGACY: &str = "protocol/src/types/legacy/mod.rs";
-pub(crate) const REWRITE: &str = "protocol/src/types/rewrite.rs";
+pub(crate) const BUILDER: &str = "protocol/src/types/write/builder.rs";
 const CLUSTER_CLOCK: &str = "protocol/src/replica/cluster_clock.rs";
-const EXPIRY: &str = "protocol/src/types/expiry.rs";
+const EXPIRY: &str = "protocol/src/types/record/expiry.rs";
+pub(crate) const KEY_WRITE: &str = "protocol/src/types/write/key.rs";
+pub(crate) const NEXT_OP: &str = "protocol/src/types/write/next_op.rs";
+const OLD_KEYS: &str = "protocol/src/types/view/legacy/old_keys.rs";
+const OLD_KEYS_WRITE: &str = "protocol/src/types/write/legacy/old_keys.rs";
 const REMOVAL: &str = "protocol/src/replica/removal.rs";
 
 pub(crate) const EXTENDED_BUGS: &[Bug] = &[
@@ -39,26 +41,26 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     one("values-of-one-writer-only-removed", &[at(REMOVAL, "«writers.dedup()»", "writers.truncate(1)")]),
     one(
         "removal-leaves-a-part-that-inherits",
-        &[at(LEGACY, "(sibling, «expiry.removable_at()»)", "sibling.expiry.min(expiry).removable_at()")],
+        &[at(OLD_KEYS, "«expiry_of(key, sibling)».removable_at()", "expiry_of(key, sibling).min(sibling.expiry)")],
     ),
     // Renewals.
     one(
         "renewal-writes-the-value-again",
         &[at(
-            REWRITE,
-            "touches, ..«Entry::new(self.key, None, Vec::new())»",
+            KEY_WRITE,
+            "..«Entry::new(entry.key, None, Vec::new())»",
             "match values.iter().find(|value| value.combined.is_none()).map(|value| value.newest) {
-                Some(old) => Entry::new(self.key, Some(old.value.clone()), vec![old.dot]),
-                None => Entry::new(self.key, None, Vec::new()),
+                Some(old) => Entry::new(entry.key, Some(old.value.clone()), vec![old.dot]),
+                None => Entry::new(entry.key, None, Vec::new()),
             }",
         )],
     ),
     one(
         "renewal-of-what-has-expired",
-        &[at(REWRITE, "values.retain(|value| value.is_live(«self.next.now»))", "WallMs(0)")],
+        &[at(BUILDER, "values.retain(|value| value.is_live(«self.next.now»))", "crate::causality::WallMs(0)")],
     ),
     one("last-renewal-to-arrive-wins", &[at(SIBLINGS, "«sibling.expiry.max(entry.expiry)»", "entry.expiry")]),
-    one("stamp-not-raised", &[at(CHANGE, "«self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)))»", "self.hlc")]),
+    one("stamp-not-raised", &[at(NEXT_OP, "«self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)))»", "self.hlc")]),
     one("merge-keeps-the-own-expiry", &[at(STATE_MERGE, "«sibling.expiry.max(other.expiry)»", "sibling.expiry")]),
     one("merge-takes-the-other-expiry", &[at(STATE_MERGE, "«sibling.expiry.max(other.expiry)»", "other.expiry")]),
     // Counters in the old form.
@@ -73,7 +75,7 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     one(
         "sum-taken-over-from-an-earlier-incarnation",
         &[at(
-            LEGACY,
+            OLD_KEYS_WRITE,
             "«next.is_own(sibling.dot)»",
             "next.origin.is_some_and(|own| own.node == sibling.dot.origin.node)",
         )],
@@ -81,25 +83,33 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     one(
         "add-to-a-plain-number",
         &[at(
-            LEGACY,
-            "false => «Err(ChangeError::NotACounter(NotACounter(key)))»",
-            "match siblings.iter().find_map(|it| it.value.whole_number()) {
-                Some(number) => Ok(add_to_part(next, key, siblings, Add { amount: add.amount + i128::from(number), ..add })),
-                None => Err(ChangeError::NotACounter(NotACounter(key))),
+            OLD_KEYS_WRITE,
+            "false => «Err(ChangeError::NotACounter(entry.key))»",
+            "match entry.siblings.iter().find_map(|sibling| sibling.value.base(Precision::Whole)) {
+                Some(number) => Ok(add_to_part(entry, Add { amount: add.amount + number, ..add })),
+                None => Err(ChangeError::NotACounter(entry.key)),
             }",
         )],
     ),
-    one("add-forgets-the-expiry", &[at(LEGACY, "ttl.map_or(«newest»,", "Expiry::UNSET")]),
-    one("add-revives-a-part-that-inherits", &[at(LEGACY, "!all_expired && «sibling.expiry.is_set()»", "true")]),
-    one("part-inherits-no-expiry", &[at(LEGACY, "=> (sibling, «inherited»)", "Expiry::UNSET")]),
-    one("expired-parts-are-summed", &[at(LEGACY, "let live = unexpired(siblings, «next.now»)", "WallMs(0)")]),
-    one("expired-parts-are-shown", &[at(LEGACY, "let live = unexpired(siblings, «now»)", "WallMs(0)")]),
+    one("add-forgets-the-expiry", &[at(OLD_KEYS_WRITE, "ttl.map_or(«newest»,", "Expiry::UNSET")]),
+    one(
+        "add-revives-a-part-that-inherits",
+        &[at(OLD_KEYS_WRITE, "has_live_part && «sibling.expiry.is_set()»", "true")],
+    ),
+    one("part-inherits-no-expiry", &[at(OLD_KEYS, "«key.parts().map(|part| part.expiry).max()»", "None")]),
+    one(
+        "expired-parts-are-summed",
+        &[at(OLD_KEYS_WRITE, "let live = unexpired(siblings, «next.now»)", "crate::causality::WallMs(0)")],
+    ),
+    one("expired-parts-are-shown", &[at(OLD_KEYS, "let parts: Vec<_> = unexpired(key, «now»)", "WallMs(0)")]),
     one(
         "add-of-a-transaction-leaves-other-values",
         &[at(
-            LEGACY,
-            "(None, _) | (_, false) => «replaces.push(sibling.dot)»",
-            "if old_part(&sibling.value).is_some() || !expiry.is_live(next.now) { replaces.push(sibling.dot) }",
+            OLD_KEYS_WRITE,
+            "(None, _) | (_, false) => «entry.replaces.push(sibling.dot)»",
+            "if sibling.value.is_part() || !expiry_of(siblings, sibling).is_live(next.now) {
+                entry.replaces.push(sibling.dot)
+            }",
         )],
     ),
     one(
