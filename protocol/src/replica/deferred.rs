@@ -1,7 +1,8 @@
 //! Work that would hold up other writes, or take too much memory, if the replica did it at once.
 //!
 //! A peer's op, or a write with a context, waits here while its bulk removals are [scanned](super::removal_scan). Each
-//! [`Input::Resume`](super::Input) reads one slice. An op also waits while the staged ones [keep](super::apply) too much in
+//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited behind it.
+//! An op also waits while the staged ones [keep](super::apply) too much in
 //! memory. If one op alone keeps too much, the node asks for a peer's state, which it merges record by record.
 //!
 //! Nothing here is acknowledged, so losing it is safe.
@@ -77,7 +78,9 @@ impl Replica {
         match task {
             DeferredTask::Op(received) if self.read_only || self.ancestry.covers(&self.staged, received.op.dot) => {}
             // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
-            DeferredTask::Op(received) => drop(self.deliver_scanned(received, scans, states, effects)),
+            DeferredTask::Op(received) => {
+                drop(self.deliver_scanned(received, scans, self.options.scan_slice_records, states, effects))
+            }
             DeferredTask::Write(request, write) => match self.advance(&mut scans, states) {
                 Ok(true) => self.write(now, request, write, scans, states, effects),
                 Ok(false) => self.deferred.push(DeferredTask::Write(request, write), scans),

@@ -347,7 +347,20 @@ pub struct AppliedRemoval {
     pub mask: Arc<RemovalMask>,
     /// The mask changes no record outside of these ranges.
     pub extents: Vec<NameRange>,
+    /// In order.
     pub gaps: Vec<Gap>,
+}
+
+impl AppliedRemoval {
+    /// Returns the parts of a range that lie outside of the gaps, in ascending order.
+    pub(super) fn outside_gaps(&self, range: NameRange) -> Vec<NameRange> {
+        let mut parts = vec![range];
+        for gap in &self.gaps {
+            let Some(rest) = parts.pop() else { break };
+            parts.extend(rest.without(&gap.names));
+        }
+        parts
+    }
 }
 
 /// A range in which a bulk removal has left no value. Its own entry and later ones may write into it.
@@ -491,6 +504,8 @@ pub struct View {
     pub waiting_bytes: usize,
     /// Whether the delivery buffer has refused ops and is still more than half full.
     pub buffer_full: bool,
+    /// Whether the node asks for a state because an op [needs too much memory](super::deferred).
+    pub has_oversized_op: bool,
     /// The missing ops that block the delivery buffer; only the first few.
     pub waiting_for: BTreeSet<Dot>,
     /// Ops that peers sent, including those that this node already had.

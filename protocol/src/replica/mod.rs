@@ -413,6 +413,7 @@ impl Replica {
             waiting_ops: self.buffer.len(),
             waiting_bytes: self.buffer.bytes(),
             buffer_full: self.buffer.is_full(),
+            has_oversized_op: !self.deferred.oversized.is_empty(),
             waiting_for: self.buffer.missing().take(MAX_SHOWN_MISSING).collect::<BTreeSet<Dot>>(),
             received_ops: self.received_ops,
             redundant_ops: self.redundant_ops,

@@ -54,8 +54,8 @@ impl StagedKey {
             return stored.elements(key, range);
         }
         let mut parts = vec![range.clone()];
-        for gap in self.removals.iter().flat_map(|(_, removal)| &removal.gaps).filter(|_| !range.has_tombstones) {
-            parts = parts.into_iter().flat_map(|part| part.without(&gap.names)).collect();
+        for (_, removal) in self.removals.iter().filter(|_| !range.has_tombstones) {
+            parts = parts.into_iter().flat_map(|part| removal.outside_gaps(part)).collect();
         }
         if range.is_reverse {
             parts.reverse();

@@ -5,7 +5,7 @@
 //! change the key between two slices; the scan then corrects its findings.
 
 use std::collections::BTreeSet;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
 use super::effect::{AppliedRemoval, Gap, KeyUpdate, RecordChange};
@@ -14,8 +14,8 @@ use crate::types::{
     BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordGroup, RemovalMask, Siblings, Tally, Unreadable,
 };
 
-/// A scan keeps so many of the longest gaps.
-const MAX_GAPS: usize = 64;
+/// With more gaps, a scan drops the shorter half.
+const MAX_GAPS: usize = 4_096;
 /// Reading so many bytes of a value counts as one more record.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
@@ -24,12 +24,16 @@ pub(super) struct RemovalScan {
     pub(super) key: Key,
     pub(super) mask: Arc<RemovalMask>,
     progress: ScanProgress,
+    /// How many records the scan may read for one of its budget. Each restart doubles it, so that no series of other bulk
+    /// removals keeps the scan from ending.
+    pace: usize,
     /// The classes of the records that lose values, before and after the removal.
     taken: Tally,
     left: Tally,
     /// At least the members of a sorted set that lose some of their values, and so may get another score.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
+    /// In order.
     gaps: Vec<Gap>,
     /// The gap that ends with the last record that was read.
     open_gap: Option<Gap>,
@@ -64,6 +68,7 @@ impl RemovalScan {
             key,
             mask,
             progress: ScanProgress::NotBegun,
+            pace: 1,
             taken: Tally::default(),
             left: Tally::default(),
             rescored: BTreeSet::new(),
@@ -73,7 +78,8 @@ impl RemovalScan {
     }
 
     pub(super) fn restart(&mut self) {
-        *self = Self::of_mask(self.key.clone(), self.mask.clone());
+        let pace = if self.progress == ScanProgress::Reading { self.pace.saturating_mul(2) } else { self.pace };
+        *self = Self { pace, ..Self::of_mask(self.key.clone(), self.mask.clone()) };
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -84,7 +90,7 @@ impl RemovalScan {
         self.mask.removal.kind
     }
 
-    /// Reads at most `budget` records, and subtracts them from it.
+    /// Reads as many records as `budget` allows, and subtracts them from it.
     pub(super) fn advance(&mut self, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
         if self.progress == ScanProgress::NotBegun {
             self.progress = ScanProgress::Reading;
@@ -94,9 +100,11 @@ impl RemovalScan {
                 return self.skip(key.tally.value_groups(self.kind()).into(), records);
             }
         }
+        let mut left = budget.saturating_mul(self.pace);
         for index in 0..self.ranges.len() {
-            self.read_range(index, records, budget)?;
+            self.read_range(index, records, &mut left)?;
         }
+        *budget = left.div_ceil(self.pace);
         Ok(())
     }
 
@@ -195,15 +203,16 @@ impl RemovalScan {
     }
 
     fn close_gap(&mut self) {
-        if let Some(gap) = self.open_gap.take() {
-            self.add_gap(gap);
-        }
+        self.gaps.extend(self.open_gap.take());
+        self.drop_short_gaps();
     }
 
-    fn add_gap(&mut self, gap: Gap) {
-        let place = self.gaps.partition_point(|other| other.records >= gap.records);
-        self.gaps.insert(place, gap);
-        self.gaps.truncate(MAX_GAPS);
+    fn drop_short_gaps(&mut self) {
+        if self.gaps.len() > MAX_GAPS {
+            let mut lengths: Vec<_> = self.gaps.iter().map(|gap| gap.records).collect();
+            let median = *lengths.select_nth_unstable(MAX_GAPS / 2).1;
+            self.gaps.retain(|gap| gap.records > median);
+        }
     }
 
     /// Takes a record with a surviving value out of its gap.
@@ -211,11 +220,13 @@ impl RemovalScan {
         if self.open_gap.as_ref().is_some_and(|gap| gap.names.contains(name)) {
             self.close_gap();
         }
-        let Some(place) = self.gaps.iter().position(|gap| gap.names.contains(name)) else { return };
-        let Gap { names, records } = self.gaps.remove(place);
-        for names in names.without(&NameRange::inclusive(name.clone(), name.clone())) {
-            self.add_gap(Gap { names, records: records / 2 });
-        }
+        let place = self.gaps.partition_point(|gap| !(Bound::Unbounded, gap.names.end.as_ref()).contains(name));
+        let Some(Gap { names, records }) = self.gaps.get(place).filter(|gap| gap.names.contains(name)).cloned() else {
+            return;
+        };
+        let parts = names.without(&NameRange::inclusive(name.clone(), name.clone()));
+        self.gaps.splice(place..=place, parts.map(|names| Gap { names, records: records / 2 }));
+        self.drop_short_gaps();
     }
 
     /// Corrects the findings after another op has changed the key.

@@ -167,21 +167,24 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Unreadable> {
         let scans = self.scans_for(&first.op.entries, Scans::new());
-        self.deliver_scanned(first, scans, states, effects)
+        self.deliver_scanned(first, scans, usize::MAX, states, effects)
     }
 
-    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun.
+    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun. It defers the ops after the first `most`.
     pub(super) fn deliver_scanned(
         &mut self,
         mut received: ReceivedOp,
         mut scans: Scans,
+        mut most: usize,
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Unreadable> {
         let mut ready = Vec::new();
         loop {
             let dot = received.op.dot;
-            match self.before_op(&received.op, &mut scans, states) {
+            let before = if most > 0 { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
+            most = most.saturating_sub(1);
+            match before {
                 Ok(Some(before)) => {
                     let ReceivedOp { op, from, at } = received;
                     self.clock.observe(op.hlc, at.wall);

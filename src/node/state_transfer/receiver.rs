@@ -87,7 +87,7 @@ impl TransferReceiver {
         self.transfers.is_receiving_state()
     }
 
-    /// Whether a chunk is not to be taken for lack of disk space. A transfer that does not fit is dropped.
+    /// Whether a chunk is not to be taken, mostly for lack of disk space. A transfer that does not fit is dropped.
     pub(crate) fn declines(
         &self,
         chunk: &TransferChunk,
@@ -95,14 +95,14 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
+        // If the peer heard that this node has all of its state and still wants one, it would send it again at once.
+        let is_useless =
+            |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {
-            ChunkSpace::Ample => false,
+            ChunkSpace::Ample => view.has_oversized_op && chunk.head.as_ref().is_some_and(is_useless),
             ChunkSpace::InReserve => {
                 let mut used = lock(&self.used_reserve);
                 let is_early = used.is_some_and(|used| used.elapsed() < LOW_DISK_PAUSE);
-                // If the peer heard that this node has all of its state and still wants one, it would send it again at once.
-                let is_useless =
-                    |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
                 let declines = chunk.head.as_ref().is_some_and(|head| is_early || is_useless(head));
                 *used = if declines { *used } else { Some(Instant::now()) };
                 declines

@@ -12,20 +12,21 @@ use std::time::{Duration, Instant};
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
+/// A range that took so long counts like that of a bulk removal, with a record for each microsecond.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
 /// When there are more ranges, the half that saves least is dropped: by removed records, then by age.
 const MAX_RANGES: usize = 1_024;
 
 /// Skipping a range takes about as long as reading so many records. A range with more stays whole when writes cut it.
-const MIN_REMOVED: u64 = 256;
+const MIN_REMOVED: u64 = 64;
 
 /// So long after a bulk removal, compaction has usually dropped its records. The many small pieces of its ranges then only slow
 /// listings down, and are forgotten.
 const PIECES_KEPT: Duration = Duration::from_secs(300);
 const SMALL_PIECE_RECORDS: u64 = 65_536;
 
-/// A listing records ranges only before so many of its first keys, which spares a long one the readings of the clock.
+/// A listing records ranges only until it has found so many keys at once, which spares a long one the readings of the clock.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
@@ -87,11 +88,7 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 
 impl RangeState {
     /// Records a range, merged with those that it overlaps or adjoins.
-    fn record(&mut self, keys: Keys, since: u64) {
-        self.record_removed(keys, since, 0);
-    }
-
-    fn record_removed(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64) {
+    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64) {
         if start >= end {
             return;
         }
@@ -108,7 +105,10 @@ impl RangeState {
             && let Some(other) = self.ranges.remove(&neighbour)
         {
             (end, since) = (end.max(other.end), since.max(other.since));
-            removed = removed.max(other.removed);
+            removed += other.removed;
+        }
+        if removed > 0 {
+            self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
         self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed });
     }
@@ -181,9 +181,7 @@ impl EmptyRanges {
     /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
     pub(super) fn removed(&self, position: u64, keys: Keys, records: u64) {
         if records >= MIN_REMOVED {
-            let mut state = self.lock();
-            state.record_removed(keys, position, records);
-            state.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
+            self.lock().record(keys, position, records);
         }
     }
 
@@ -260,21 +258,21 @@ impl<R, I> Listing<R, I> {
         (!crossed.is_empty()).then_some(crossed)
     }
 
-    fn record(&self, crossed: Keys) {
+    fn record(&self, crossed: Keys, removed: u64) {
         let mut state = self.ranges.lock();
         match self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone()) {
-            None => state.record(crossed, self.position),
+            None => state.record(crossed, self.position, removed),
             Some(written) => {
-                state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position);
-                state.record(written.end.max(crossed.start)..crossed.end, self.position);
+                state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position, removed / 2);
+                state.record(written.end.max(crossed.start)..crossed.end, self.position, removed / 2);
             }
         }
     }
 
     /// Notes the next key, or the end of the listing.
-    fn found(&mut self, key: Option<&[u8]>) {
+    fn found(&mut self, key: Option<&[u8]>, is_sparse: bool) {
         let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
-        *found += 1;
+        *found += usize::from(!is_sparse);
         match key.filter(|_| *found < RECORDING_KEYS) {
             Some(key) if self.is_reverse => key.clone_into(&mut ahead.end),
             Some(key) => {
@@ -317,18 +315,21 @@ where
             return next;
         };
         let key = found.map(|(key, _)| key.as_ref());
-        if let Some(crossed) = (has_skipped || began.elapsed() >= min_scan).then(|| self.crossed(key)).flatten() {
+        let took = began.elapsed();
+        let is_sparse = has_skipped || took >= min_scan;
+        if let Some(crossed) = is_sparse.then(|| self.crossed(key)).flatten() {
             // A range that was skipped grows with each key that is deleted beside it. Another must be slow twice, because the
             // thread may have waited for a processor or for the disk; unless a second read would cost too much.
             let again = Instant::now();
-            if has_skipped
-                || again - began >= LONG_SCAN
+            if took >= LONG_SCAN {
+                self.record(crossed, took.as_micros() as u64);
+            } else if has_skipped
                 || ((self.read)(&*crossed.start..&*crossed.end).next().is_none() && again.elapsed() >= min_scan)
             {
-                self.record(crossed);
+                self.record(crossed, 0);
             }
         }
-        self.found(key);
+        self.found(key, is_sparse);
         next
     }
 }

@@ -124,10 +124,7 @@ impl Keyspace<'_> {
         if removed <= self.op.max_trimmed {
             return Ok(false);
         }
-        let ends = match kept.clone().next_back() {
-            Some(last) => self.address_at(key, kept.start)?.zip(self.address_at(key, last)?),
-            None => None,
-        };
+        let ends = self.ends_of(key, kept)?;
         debug_assert_eq!(ends.is_some(), count > 0, "the list has these ranks");
         let mut draft = self.take_collection_draft(key, List, Some(stored));
         match ends {
@@ -138,9 +135,23 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    fn address_at(&self, key: &str, rank: u64) -> Result<Option<Name>> {
-        let (_, mut elements) = self.ranked(key, List, rank..rank + 1)?;
-        Ok(elements.next().transpose()?.map(|element| element.address))
+    /// Returns the addresses of the first and the last element with these ranks, by the shortest walk.
+    fn ends_of(&self, key: &str, ranks: Range<u64>) -> Result<Option<(Name, Name)>> {
+        let Range { start, end } = ranks;
+        let walks = if end.saturating_sub(start) > start.max(self.len(key, List)?.saturating_sub(end)) {
+            [start..start + 1, end - 1..end]
+        } else {
+            [ranks, 0..0]
+        };
+        let mut ends: Option<(Name, Name)> = None;
+        for walk in walks {
+            for element in self.ranked(key, List, walk)?.1 {
+                let address = element?.address;
+                let (first, last) = ends.unwrap_or_else(|| (address.clone(), address.clone()));
+                ends = Some((first.min(address.clone()), last.max(address)));
+            }
+        }
+        Ok(ends)
     }
 
     /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and

@@ -16,25 +16,35 @@ use crate::storage::StorageError;
 use crate::storage::disk::engine::{Engine, EngineWrite};
 use crate::storage::disk::read_versions::ReadVersion;
 use crate::storage::disk::record::{self, RecordKey, RecordRange};
-use crate::types::{Name, RemovalMask};
+use crate::types::{End, Name, NameRange, RemovalMask};
 
 /// What one step reads. Commits wait only while it writes.
 const STEP_RECORDS: usize = 1_024;
 const STEP_BYTES: usize = 8 << 20;
 
+/// More elements than a pop reads ahead.
+const GAP_SEARCH_ELEMENTS: usize = 64;
+
 /// Records of the engine; `None` deletes one.
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// The unfinished sweeps with their ids. They take turns.
 #[derive(Default)]
-pub(in crate::storage::disk) struct SweepQueue(Mutex<VecDeque<(u64, Sweep)>>);
+pub(in crate::storage::disk) struct SweepQueue(Mutex<Sweeps>);
+
+#[derive(Default)]
+struct Sweeps {
+    /// With their ids. They take turns.
+    unfinished: VecDeque<(u64, Sweep)>,
+    /// The masks of finished sweeps. They hide nothing, and are dropped in batches, because that copies all others.
+    spent_masks: Vec<(ElementPrefix, u64)>,
+}
 
 impl SweepQueue {
     pub(in crate::storage::disk) fn len(&self) -> usize {
-        self.lock().len()
+        self.lock().unfinished.len()
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(u64, Sweep)>> {
+    fn lock(&self) -> MutexGuard<'_, Sweeps> {
         // A panic can't leave the queue inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -56,7 +66,7 @@ impl Engine {
     pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.lock().push_back((id, sweep));
+        self.sweeps.lock().unfinished.push_back((id, sweep));
         id
     }
 
@@ -81,9 +91,25 @@ impl Engine {
                 }
                 None => state.layout = ElementLayout::Migrating,
             }
-            self.sweeps.lock().push_back((id, sweep));
+            self.sweeps.lock().unfinished.push_back((id, sweep));
         }
         self.versions.change_elements(|recovered| *recovered = state);
+        self.find_gaps()
+    }
+
+    /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
+    fn find_gaps(&self) -> Result<(), StorageError> {
+        let version = self.now();
+        for (_, Sweep { removal, ranges }) in &self.sweeps.lock().unfinished {
+            let Some(removal) = removal else { continue };
+            for end in [End::First, End::Last] {
+                let names = NameRange::in_order(removal.kind).read_from(end);
+                // The engine notes a damaged record. That must not keep the node from starting.
+                self.elements_at(&version, prefix_of(&ranges[0].start)?, &names)
+                    .take(GAP_SEARCH_ELEMENTS)
+                    .for_each(drop);
+            }
+        }
         Ok(())
     }
 }
@@ -96,8 +122,8 @@ impl SweepStep {
     /// Call between writes.
     pub(in crate::storage::disk) fn begin(engine: &Engine) -> Option<Self> {
         let mut sweeps = engine.sweeps.lock();
-        let (id, sweep) = sweeps.front()?.clone();
-        sweeps.rotate_left(1);
+        let (id, sweep) = sweeps.unfinished.front()?.clone();
+        sweeps.unfinished.rotate_left(1);
         Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
     }
 
@@ -146,19 +172,28 @@ impl SweepStep {
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
         let mut sweeps = engine.sweeps.lock();
-        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
+        let place =
+            sweeps.unfinished.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
         if !sweep.ranges.is_empty() {
             write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-            sweeps[place].1 = sweep;
+            sweeps.unfinished[place].1 = sweep;
             return Ok(());
         }
         let masked = sweep.removal.map(|_| prefix_of(&range.start)).transpose()?;
         write.put(&RecordKey::Sweep(id).encode(), None);
-        sweeps.remove(place);
-        engine.versions.change_elements(|state| match masked {
-            Some(prefix) => state.remove_mask(&prefix, id),
-            None => state.layout = ElementLayout::Format9,
-        });
+        sweeps.unfinished.remove(place);
+        let Some(prefix) = masked else {
+            engine.versions.change_elements(|state| state.layout = ElementLayout::Format9);
+            return Ok(());
+        };
+        sweeps.spent_masks.push((prefix, id));
+        if sweeps.spent_masks.len() > sweeps.unfinished.len() / 8 {
+            engine.versions.change_elements(|state| {
+                for (prefix, id) in sweeps.spent_masks.drain(..) {
+                    state.remove_mask(&prefix, id);
+                }
+            });
+        }
         Ok(())
     }
 

@@ -30,7 +30,16 @@ impl Engine {
         key: &str,
         names: &NameRange,
     ) -> StoredElements {
-        let walk = ElementWalk::new(self, version, key);
+        self.elements_at(version, ElementPrefix::new(key), names)
+    }
+
+    pub(super) fn elements_at(
+        &self,
+        version: &ReadVersion,
+        prefix: ElementPrefix,
+        names: &NameRange,
+    ) -> StoredElements {
+        let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
         let values = walk.prefix.values(names);
         // A range that is known to have no values may still have tombstones, until a sweep has moved them.
@@ -66,7 +75,7 @@ impl Engine {
         if version.elements.layout != ElementLayout::Format9 {
             return self.elements(version, key, &NameRange::of(kind));
         }
-        let walk = ElementWalk::new(self, version, key);
+        let walk = ElementWalk::new(self, version, ElementPrefix::new(key));
         let ranges = walk.prefix.listed_for(need, kind);
         let listed: Vec<_> = ranges.iter().map(|range| self.range(version, &*range.start..&*range.end)).collect();
         Box::new(listed.into_iter().flatten().map(move |listing| {
@@ -100,8 +109,7 @@ struct ElementWalk {
 }
 
 impl ElementWalk {
-    fn new(engine: &Engine, version: &ReadVersion, key: &str) -> Arc<Self> {
-        let prefix = ElementPrefix::new(key);
+    fn new(engine: &Engine, version: &ReadVersion, prefix: ElementPrefix) -> Arc<Self> {
         let masks = version.elements.masks_of(&prefix);
         Arc::new(Self { reader: engine.reader.clone(), version: version.clone(), prefix, masks })
     }

@@ -99,8 +99,23 @@ fn queues_and_stacks_read_each_tombstone_only_a_few_times() {
 fn ranges_are_bounded_and_the_newest_stay() {
     let mut state = RangeState { max_ranges: MAX_RANGES, ..RangeState::default() };
     for since in 0..5 * MAX_RANGES as u64 {
-        state.record(since.to_be_bytes().to_vec()..successor(&since.to_be_bytes()), since);
+        state.record(since.to_be_bytes().to_vec()..successor(&since.to_be_bytes()), since, 0);
         assert!(state.ranges.len() <= MAX_RANGES);
         assert!(state.ranges.contains_key(&since.saturating_sub(100).to_be_bytes()[..]));
     }
+}
+
+#[test]
+fn range_of_a_bulk_removal_outlasts_scattered_writes() {
+    let mut random = fastrand::Rng::with_seed(43);
+    let mut store = Store { deleted: (0..10_000).collect(), ..Store::default() };
+    store.ranges.removed(0, vec![0]..vec![u8::MAX], 1_000_000);
+    for _ in 0..20 {
+        let written = random.choose_multiple(0..10_000, 8);
+        written.iter().for_each(|key| store.commit(*key, true));
+        store.list(0..10_000, false, 0, &[(20_000, false); 8]);
+        written.iter().for_each(|key| store.commit(*key, false));
+        store.list(0..10_000, false, 0, &[]);
+    }
+    assert_eq!(store.tombstones_read.get(), 20 * 8, "only the written keys are read once more");
 }

@@ -26,6 +26,8 @@ struct StoredNode {
     unsent: Vec<Arc<Op>>,
     /// The records that follow from its ops, if each removal is carried out at once.
     model: BTreeMap<Name, Siblings>,
+    /// Whether it does all deferred work after each input.
+    resumes: bool,
     directory: OnDisk,
 }
 
@@ -38,7 +40,16 @@ fn pair(key: &str, change: impl Fn(&mut ReplicaOptions)) -> [StoredNode; 2] {
         change(&mut options);
         let directory = OnDisk::new();
         let (store, replica) = start(&directory, &options, id.into());
-        StoredNode { store, replica, options, key: key.into(), unsent: Vec::new(), model: BTreeMap::new(), directory }
+        StoredNode {
+            store,
+            replica,
+            options,
+            key: key.into(),
+            unsent: Vec::new(),
+            model: BTreeMap::new(),
+            resumes: true,
+            directory,
+        }
     })
 }
 
@@ -72,7 +83,7 @@ impl StoredNode {
         if let Some(through) = appends.last().map(|append| append.position) {
             self.store.commit(&appends.into(), &self.replica.checkpoint()).unwrap();
             others.extend(self.feed(Input::Persisted { through }));
-        } else if self.replica.has_deferred_work() {
+        } else if self.resumes && self.replica.has_deferred_work() {
             others.extend(self.feed(Input::Resume));
         }
         others
@@ -321,4 +332,24 @@ fn op_that_no_push_could_carry_is_refused() {
         Some(WriteError::OpTooLarge { key: "k".into(), limit: 10_000 })
     );
     assert_eq!(node.shown(Hash).len(), 9);
+}
+
+#[test]
+fn scan_ends_although_a_trim_follows_each_slice() {
+    let [mut deleter, mut worker] = pair("k", |_| {});
+    worker.put(List, 0..2_000, b"seen");
+    worker.push_to(&mut deleter);
+    deleter.delete(Replaces::Held);
+    worker.put(List, 0..100, b"unseen");
+    worker.resumes = false;
+    deleter.push_to(&mut worker);
+    let mut slices = 0;
+    while worker.replica.has_deferred_work() {
+        worker.transact(|keys| assert!(keys.trim_in_bulk("k", 5..keys.len("k", List).unwrap()).unwrap()));
+        worker.feed(Input::Resume);
+        slices += 1;
+        assert!(slices < 10, "the scan begins anew for ever");
+    }
+    assert_eq!(worker.shown(List), [b"unseen"; 100]);
+    worker.check_after_all_sweeps(List);
 }
