@@ -113,6 +113,16 @@ impl RangeState {
         self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed });
     }
 
+    fn write(&mut self, key: &[u8]) {
+        self.cut(key);
+        for RecordingListing { keys, written } in self.listings.values_mut() {
+            if *keys.start <= *key && *key < *keys.end {
+                let Range { start, end } = written.take().unwrap_or_else(|| key.to_vec()..key.to_vec());
+                *written = Some(start.min(key.to_vec())..end.max(successor(key)));
+            }
+        }
+    }
+
     /// Takes a written key out of the range that has it.
     fn cut(&mut self, key: &[u8]) {
         let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
@@ -192,16 +202,13 @@ impl EmptyRanges {
         if state.ranges.is_empty() && state.listings.is_empty() {
             return;
         }
-        for key in keys {
-            let key = key.as_ref();
-            state.cut(key);
-            for RecordingListing { keys, written } in state.listings.values_mut() {
-                if *keys.start <= *key && *key < *keys.end {
-                    let Range { start, end } = written.take().unwrap_or_else(|| key.to_vec()..key.to_vec());
-                    *written = Some(start.min(key.to_vec())..end.max(successor(key)));
-                }
-            }
+        if state.forgets_pieces_at.is_none() {
+            return keys.for_each(|key| state.write(key.as_ref()));
         }
+        // A cut gives each part half of the removed records. That is far off if the keys come in order.
+        let mut keys = Vec::from_iter(keys);
+        fastrand::Rng::with_seed(position).shuffle(&mut keys);
+        keys.iter().for_each(|key| state.write(key.as_ref()));
     }
 
     fn lock(&self) -> MutexGuard<'_, RangeState> {

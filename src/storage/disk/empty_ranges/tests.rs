@@ -119,3 +119,11 @@ fn range_of_a_bulk_removal_outlasts_scattered_writes() {
     }
     assert_eq!(store.tombstones_read.get(), 20 * 8, "only the written keys are read once more");
 }
+
+#[test]
+fn range_of_a_bulk_removal_outlasts_a_commit_of_sorted_keys() {
+    let ranges = EmptyRanges::default();
+    ranges.removed(0, vec![0]..vec![u8::MAX], 100_000_000);
+    ranges.written(1, (1..=100).map(|key| [key]));
+    assert_eq!(ranges.lock().ranges.len(), 101);
+}
