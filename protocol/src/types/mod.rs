@@ -18,6 +18,8 @@
 //! `docs/internals/records.md` shows worked records.
 
 mod record;
+#[cfg(test)]
+mod tests;
 mod transaction;
 mod view;
 mod write;

@@ -1,0 +1,48 @@
+//! The removal of whole collections.
+
+use super::node::{KEY, TestNode, exchange, pair};
+use crate::causality::{CausalContext, Dot, SeenOps, VersionVector};
+use crate::replica::{Replaces, Write};
+use crate::types::Change;
+use crate::types::CollectionType::Set;
+
+fn add(node: &mut TestNode, member: &[u8]) -> Dot {
+    node.run(|keys| keys.put_element(KEY, Set, member, b"")).dot
+}
+
+/// Node A deletes a set while B adds a member. `make_up` gets the last op of B that A has, and the one that A lacks.
+fn assert_unseen_member_stays(make_up: impl Fn(Dot, Dot) -> CausalContext) {
+    let [mut a, mut b] = pair();
+    let [.., held] = [b"x", b"y", b"z"].map(|member| add(&mut b, member));
+    a.receive(&b);
+    let future = add(&mut b, b"unseen");
+    let replaces = Replaces::Seen(make_up(held, future));
+    let delete = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), Change::Delete)]) });
+    assert!(delete.entries[0].removal_of(Set).is_some());
+    exchange(&mut a, &mut b);
+    for node in [a, b] {
+        let members = node.elements(Set);
+        assert_eq!(Vec::from_iter(members.iter().map(|member| &*member.name)), [b"unseen"]);
+    }
+}
+
+fn through(dot: Dot) -> VersionVector {
+    VersionVector::from_iter([dot])
+}
+
+#[test]
+fn bulk_removal_spares_future_ops_in_the_vector_of_a_context() {
+    assert_unseen_member_stays(|_, future| CausalContext::of_state(through(future)));
+    assert_unseen_member_stays(|held, future| CausalContext {
+        wait: through(held),
+        seen: SeenOps { vector: through(future), dots: Vec::new() },
+    });
+}
+
+#[test]
+fn bulk_removal_spares_future_ops_among_the_dots_of_a_context() {
+    assert_unseen_member_stays(|held, future| CausalContext {
+        wait: through(future),
+        seen: SeenOps { vector: through(held), dots: vec![future] },
+    });
+}
