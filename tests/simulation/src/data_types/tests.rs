@@ -1,4 +1,4 @@
-//! Scenarios in which release 0.3.0 loses or repeats writes, although all nodes and clocks are healthy.
+//! A batch of generated scenarios, and some in which release 0.3.0 loses or repeats writes, although all nodes and clocks are healthy.
 
 use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Ordered, Put, Raise, Read, Remove};
 use causeway_checker::data_types::ValueKind::{Hash, List, Set};
@@ -6,7 +6,7 @@ use causeway_checker::data_types::{OrderedCommand, Release, Scalar, Side};
 
 use super::play;
 use super::scenario::Move::DeliverEverywhere;
-use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario};
+use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario, generate};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -42,6 +42,15 @@ fn assert_only_clearings_break(property: &str, moves: &[Move]) {
     assert_eq!(broken(Forms::OldInSecret(Release::V0_3)), Some(property), "old forms, judged as new ones");
     assert_eq!(broken(Forms::OldAtFirst(Release::V0_3)), None, "old forms");
     assert_eq!(broken(Forms::New), None, "new forms");
+}
+
+/// Mutation testing relies on this batch.
+#[test]
+fn generated_scenarios_pass() {
+    let count = std::env::var("CAUSEWAY_TEST_SCHEDULES").map_or(300, |count| count.parse().expect("a number"));
+    for seed in 0..count {
+        assert_eq!(play(&generate(seed), false).1.violations, [], "seed {seed}");
+    }
 }
 
 #[test]
