@@ -117,3 +117,14 @@ fn removal_that_saw_one_name_leaves_the_other_whole() {
         assert_converges(&mut [a, b], kind, [Some(1), None]);
     }
 }
+
+#[test]
+fn increment_replaces_the_hidden_value_of_the_other_name() {
+    let [_, second] = colliding_names();
+    for (kind, [a, mut b]) in conflicts() {
+        b.receive(&a);
+        run(&mut b, kind, &second, Increment(200));
+        let hidden = a.log.last().unwrap().dot;
+        assert_eq!(b.records.elements[&Name::new(kind, &second)].get(hidden), None);
+    }
+}

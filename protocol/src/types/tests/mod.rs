@@ -1,7 +1,12 @@
-//! Rules that the simulation of data types does not reach.
+//! Rules that the simulation of data types reaches seldom or never.
 
 #![allow(clippy::unwrap_used)]
 
 mod collisions;
+mod events;
+mod garbage;
+mod legacy;
 mod node;
+mod records;
 mod removals;
+mod transactions;

@@ -1,25 +1,28 @@
 //! A replica with one key, whose ops are durable at once.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::causality::{NodeId, WallMs};
+use crate::causality::{Dot, NodeId, WallMs};
 use crate::replica::{
     Effect, Input, KeyUpdate, MonoMs, Now, Op, Push, Recovered, Replica, ReplicaOptions, RequestId, Seed, Write,
 };
 use crate::types::{
     CollectionType, Element, ElementRecords, KeyStates, Keyspace, KeyspaceError, KeyspaceLimits, MinProtocol, Name,
-    NameRange, Siblings, Unreadable,
+    NameRange, Siblings, StringDigest, Unreadable, Value,
 };
 
 pub(super) const KEY: &str = "k";
 pub(super) const LIMITS: KeyspaceLimits =
-    KeyspaceLimits { key_bytes: 10, value_bytes: 1_000, op_keys: 10, op_bytes: 1 << 20 };
+    KeyspaceLimits { key_bytes: 10, value_bytes: 1 << 16, op_keys: 10, op_bytes: 1 << 20 };
 
 #[derive(Clone, Default)]
 pub(super) struct KeyRecords {
     pub(super) key: Siblings,
     pub(super) elements: BTreeMap<Name, Siblings>,
+    /// How many records all reads of ranges have returned.
+    pub(super) walked: Cell<usize>,
 }
 
 impl KeyStates for KeyRecords {
@@ -27,12 +30,26 @@ impl KeyStates for KeyRecords {
         Ok(self.key.clone())
     }
 
+    /// Like a real store, this leaves out large strings.
+    fn siblings_in_line(&self, _: &str) -> Result<Siblings, Unreadable> {
+        let mut siblings = self.key.as_slice().to_vec();
+        for sibling in siblings.iter_mut().filter(|sibling| sibling.value.large_bytes().is_some()) {
+            sibling.value = Value::NotLoaded;
+        }
+        Ok(self.key.with(siblings))
+    }
+
+    fn digest(&self, _: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        Ok(self.key.get(dot).and_then(|sibling| sibling.value.large_bytes()).map(StringDigest::of))
+    }
+
     fn element(&self, _: &str, name: &Name) -> Result<Siblings, Unreadable> {
         Ok(self.elements.get(name).cloned().unwrap_or_default())
     }
 
     fn elements(&self, _: &str, range: &NameRange) -> ElementRecords<'_> {
-        Box::new(range.select(&self.elements).map(|(name, record)| Ok((name.clone(), record.clone()))))
+        let selected = range.select(&self.elements).inspect(|_| self.walked.set(self.walked.get() + 1));
+        Box::new(selected.map(|(name, record)| Ok((name.clone(), record.clone()))))
     }
 }
 

@@ -1,10 +1,10 @@
 //! The removal of whole collections.
 
 use super::node::{KEY, TestNode, exchange, pair};
-use crate::causality::{CausalContext, Dot, SeenOps, VersionVector};
+use crate::causality::{CausalContext, Dot, Incarnation, NodeId, Origin, SeenOps, VersionVector};
 use crate::replica::{Replaces, Write};
-use crate::types::Change;
 use crate::types::CollectionType::Set;
+use crate::types::{BulkRemoval, Change, Entry};
 
 fn add(node: &mut TestNode, member: &[u8]) -> Dot {
     node.run(|keys| keys.put_element(KEY, Set, member, b"")).dot
@@ -45,4 +45,27 @@ fn bulk_removal_spares_future_ops_among_the_dots_of_a_context() {
         wait: through(future),
         seen: SeenOps { vector: through(held), dots: vec![future] },
     });
+}
+
+#[test]
+fn delete_names_the_elements_only_of_a_small_collection() {
+    for (members, named, removals) in [(2, 2, 0), (3, 0, 1)] {
+        let [mut node, _] = pair();
+        for member in 0..members {
+            add(&mut node, &[member]);
+        }
+        let entry = &node.run(|keys| keys.delete(KEY)).entries[0];
+        assert_eq!((entry.elements.len(), entry.removals.len()), (named, removals));
+        assert!(entry.changes_elements());
+        assert!(node.records.elements.is_empty());
+    }
+}
+
+#[test]
+fn bound_of_an_encoded_entry_counts_the_ops_that_its_removal_has_seen() {
+    let dots = (0..100).map(|node| Origin::new(NodeId(node), Incarnation(1)).dot(1 << 40));
+    let seen = SeenOps { vector: dots.collect(), dots: Vec::new() };
+    let removals = vec![BulkRemoval { kind: Set, seen, spared: None, is_total: true }];
+    let entry = Entry { removals, ..Entry::new(KEY.into(), None, Vec::new()) };
+    assert!(minicbor::to_vec(&entry).unwrap().len() <= entry.max_encoded_bytes());
 }

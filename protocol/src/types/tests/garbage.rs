@@ -1,0 +1,62 @@
+//! What the removal of expired values must leave.
+
+use super::node::{KEY, TestNode, exchange, pair};
+use crate::causality::{Hlc, WallMs};
+use crate::types::CollectionType::{Hash, Set};
+use crate::types::{
+    Change, ClientKnowledge, Entry, EntryWriter, ExpiryChange, Horizon, MinProtocol, Name, NextOp, Ttl,
+};
+
+const SHORT: Ttl = Ttl::Millis(10);
+/// The grace period of `SHORT` has ended, and resets are still kept.
+const LATER: WallMs = WallMs(3_600_000);
+const HORIZON: Horizon = Horizon { majority: LATER, all: LATER };
+
+/// Returns the entry that removes the node's garbage, if it has any.
+fn removal(node: &TestNode) -> Option<Entry> {
+    let records = &node.records;
+    let next = NextOp { origin: None, counter: 1, hlc: Hlc::at(LATER), now: LATER };
+    let seen = ClientKnowledge { context: None, held: &Default::default(), ancestry: &Default::default() };
+    let mut writer = EntryWriter { next, records, seen, writable: MinProtocol::V5, budgets: Default::default() };
+    let change = Change::RemoveExpired(records.elements.keys().cloned().collect());
+    Some(writer.entry(KEY.into(), change, &records.key, || Some(HORIZON)).ok().unwrap()?.entry)
+}
+
+#[test]
+fn removal_of_a_collection_leaves_a_concurrent_string() {
+    let [a, b] = &mut pair();
+    let head = a.run(|keys| keys.put_element(KEY, Set, b"m", b"").and(keys.renew(KEY, SHORT))).dot;
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::UNLIMITED));
+    exchange(a, b);
+    assert_eq!(removal(a).unwrap().replaces, [head]);
+}
+
+#[test]
+fn expired_value_stays_while_it_hides_an_older_one() {
+    let [a, b] = &mut pair();
+    a.run(|keys| keys.put_element(KEY, Set, b"m", b""));
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
+    exchange(a, b);
+    assert_eq!(removal(a), None);
+}
+
+#[test]
+fn removal_of_a_string_carries_its_recent_reset_on() {
+    let [a, b] = &mut pair();
+    let part = a.run(|keys| keys.add(KEY, None, 1)).dot;
+    b.receive(a);
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
+    let tombstone = removal(b).unwrap().meta.unwrap();
+    assert_eq!(Vec::from_iter(tombstone.resets.iter().map(|reset| reset.part)), [part]);
+    assert_eq!(tombstone.written, LATER);
+}
+
+#[test]
+fn removal_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
+    let [a, b] = &mut pair();
+    a.run(|keys| keys.add_to_field(KEY, b"removed", 1).and(keys.add_to_field(KEY, b"expired", 1)));
+    b.receive(a);
+    b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, SHORT)));
+    let names = removal(b).unwrap().elements.into_iter().map(|element| element.name);
+    assert_eq!(Vec::from_iter(names), [Name::new(Hash, b"expired")]);
+}
