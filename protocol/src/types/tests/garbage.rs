@@ -41,6 +41,17 @@ fn expired_value_stays_while_it_hides_an_older_one() {
 }
 
 #[test]
+fn expired_string_goes_only_if_it_is_older_than_the_one_that_stays() {
+    for (older, newer, goes) in [(SHORT, Ttl::Unlimited, true), (Ttl::Unlimited, SHORT, false)] {
+        let [a, b] = &mut pair();
+        a.run(|keys| keys.set(KEY, b"older", ExpiryChange::Set(older)));
+        b.run(|keys| keys.set(KEY, b"newer", ExpiryChange::Set(newer)));
+        exchange(a, b);
+        assert_eq!(removal(a).is_some(), goes);
+    }
+}
+
+#[test]
 fn removal_of_a_string_carries_its_recent_reset_on() {
     let [a, b] = &mut pair();
     let part = a.run(|keys| keys.add(KEY, None, 1)).dot;

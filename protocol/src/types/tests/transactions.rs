@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use super::node::{KEY, LIMITS, pair};
-use crate::types::CollectionType::{Hash, List, Set, SortedSet};
+use crate::types::CollectionType::{Hash, List, Set};
 use crate::types::{
     End, ExpiryChange, Keyspace, KeyspaceError, KeyspaceLimits, Limit, Number, Score, ShownValue, Span, Ttl, Value,
 };
