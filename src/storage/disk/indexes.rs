@@ -44,8 +44,8 @@ impl IndexChanges {
     }
 }
 
-/// Records in the index of removals that are earlier than their keys say. Release 0.2.0 wrote them: it removed the newest value
-/// of a key before older ones. A listing notes them, and the next commit corrects them.
+/// Records in the index of removals that are earlier than their keys say. Earlier releases wrote them: they could remove the
+/// newest value of a key before older ones. A listing notes them, and the next commit corrects them.
 #[derive(Default)]
 pub(super) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
 

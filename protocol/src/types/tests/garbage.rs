@@ -2,6 +2,7 @@
 
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::causality::{Hlc, WallMs};
+use crate::replica::{Replaces, Write};
 use crate::types::CollectionType::{Hash, Set};
 use crate::types::{
     Change, ClientKnowledge, Entry, EntryWriter, ExpiryChange, Horizon, MinProtocol, Name, NextOp, Ttl,
@@ -38,6 +39,23 @@ fn expired_value_stays_while_it_hides_an_older_one() {
     b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
     exchange(a, b);
     assert_eq!(removal(a), None);
+}
+
+#[test]
+fn expired_string_stays_beneath_a_renewed_set_that_a_clearing_emptied() {
+    let [a, b] = &mut pair();
+    a.replica.set_writable(MinProtocol::V4);
+    for member in [b"x", b"y", b"z"] {
+        a.run(|keys| keys.put_element(KEY, Set, member, b""));
+    }
+    b.receive(a);
+    a.run(|keys| keys.set(KEY, b"older", ExpiryChange::UNLIMITED));
+    let newer = Change::Set("newer".into(), ExpiryChange::Set(SHORT));
+    let replaces = Replaces::Seen(Default::default());
+    let newer = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), newer)]) }).dot;
+    b.run(|keys| keys.renew(KEY, SHORT));
+    exchange(a, b);
+    assert!(!removal(a).unwrap().replaces.contains(&newer));
 }
 
 #[test]

@@ -153,7 +153,8 @@ impl<'a> GarbageSchedule<'a> {
     }
 
     fn add_value(&mut self, value: &KeyValue<'_>, values: &[KeyValue<'_>], leftovers_due: WallMs) {
-        let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age());
+        // A newer collection that turns out to be empty hides nothing.
+        let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age() || other.may_be_empty());
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
             // Without the newest plain number, an older one would become the base of the counter.

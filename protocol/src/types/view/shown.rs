@@ -126,6 +126,11 @@ impl<'a> KeyValue<'a> {
         if let Some(ShownValue::Collection(collection)) = &self.combined { Some(collection) } else { None }
     }
 
+    /// Whether the value is a collection of which only its elements tell if it has any.
+    pub(crate) fn may_be_empty(&self) -> bool {
+        self.collection().is_some_and(|collection| collection.count.is_none())
+    }
+
     pub(crate) fn into_shown(self) -> Option<ShownValue> {
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
