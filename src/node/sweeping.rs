@@ -18,13 +18,18 @@ const FEW_SWEEPS: usize = 4;
 impl NodeHandle {
     /// Never returns.
     pub async fn keep_sweeping(self) {
+        let mut is_failing = false;
         loop {
             let node = self.clone();
             let began = Instant::now();
-            match spawn_blocking(move || node.sweep()).await {
+            let step = spawn_blocking(move || node.sweep()).await;
+            if !is_failing && let Ok(Err(error)) = &step {
+                tracing::warn!("can't free or migrate the records of elements; the node keeps trying: {error}");
+            }
+            is_failing = matches!(step, Ok(Err(_)));
+            match step {
                 Ok(Ok(true)) if self.shared.storage.sweeps() > FEW_SWEEPS => {}
                 Ok(Ok(true)) => sleep(began.elapsed().min(CHECK_INTERVAL)).await,
-                // The owner logs a store that is damaged or has failed.
                 _ => sleep(CHECK_INTERVAL).await,
             }
         }
