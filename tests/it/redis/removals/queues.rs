@@ -1,6 +1,6 @@
 //! Node 0 removes a queue of a million jobs while node 1 pushes. The tests print waits and costs, but don't judge them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
@@ -29,18 +29,20 @@ fn job(number: usize) -> String {
     (0..6).map(|part| format!("{:032x}", xxh3_128(&(6 * number + part).to_le_bytes()))).collect()
 }
 
-/// Prints the node's CPU time, with its background work, for pushes and pops at both ends. The queue stays as it is.
+/// Prints how long pushes and pops at both ends take, and the node's CPU time with its background work. The queue stays as it is.
 fn print_cost(when: &str, node: &Process, port: u16) {
     const ROUNDS: u32 = 500;
     let mut client = Client::connect(port);
     let before = node.cpu_time();
+    let began = Instant::now();
     for _ in 0..ROUNDS {
         for end in ["L", "R"] {
             client.call(&format!("{end}PUSH q probe"));
             assert_eq!(client.call(&format!("{end}POP q")), "probe");
         }
     }
-    eprintln!("CPU time of a push and a pop {when}: {:?}", (node.cpu_time() - before) / (2 * ROUNDS));
+    let [time, cpu_time] = [began.elapsed(), node.cpu_time() - before].map(|all| all / (2 * ROUNDS));
+    eprintln!("a push and a pop {when}: {time:?}, with {cpu_time:?} of CPU time");
 }
 
 fn start_bystanders(ports: [u16; 3]) -> [BusyClient; 3] {
@@ -97,6 +99,8 @@ async fn check_removal(removal: &str, kept: usize, remover: Remover) {
     print_cost("right after", &cluster.nodes[0], ports[0]);
 
     cluster.restart(0).await;
+    // Any node that starts without its peers lets clients wait for these at first.
+    Client::connect(ports[0]).call("PING");
     let bystanders = start_bystanders(ports);
     until_space_returns(cluster.api(0)).await;
     cluster.heal();
