@@ -55,7 +55,7 @@ impl GarbageSearch {
                     continue;
                 }
                 (elements, bytes) = (elements + 1, bytes + name.as_bytes().len());
-                read_bytes += record.iter().map(|sibling| sibling.size()).sum::<usize>();
+                read_bytes += record.size();
                 names.push(name.clone());
                 if elements >= MAX_ELEMENTS || bytes >= MAX_BYTES || read_bytes >= MAX_READ_BYTES {
                     self.begun = Some((garbage, rest.after(name)));

@@ -68,7 +68,7 @@ impl Replica {
         !self.deferred.tasks.is_empty() && !self.keeps_too_much()
     }
 
-    /// Whether ops with elements must wait for the next commit.
+    /// Whether the ops of peers must wait for the next commit.
     pub(super) fn keeps_too_much(&self) -> bool {
         self.kept_bytes > self.options.max_kept_bytes
     }

@@ -81,7 +81,7 @@ impl EndWindow {
     const MAX_BYTES: usize = 64 << 10;
 
     fn is_overfull(records: &BTreeMap<Name, Siblings>) -> bool {
-        let bytes = || records.values().flat_map(Siblings::iter).map(Sibling::size).sum::<usize>();
+        let bytes = || records.values().map(Siblings::size).sum::<usize>();
         records.len() > Self::MAX_RECORDS || (records.len() > 1 && bytes() > Self::MAX_BYTES)
     }
 
@@ -278,7 +278,7 @@ impl<'a> StagedRecords<'a> {
         let (mut records, mut through, mut bytes) = (BTreeMap::new(), None, 0);
         for record in self.joined(key, staged, &rest).take(EndWindow::MAX_RECORDS) {
             let (name, record) = record?;
-            bytes += record.iter().map(Sibling::size).sum::<usize>();
+            bytes += record.size();
             records.insert(through.insert(name).clone(), record);
             if bytes > EndWindow::MAX_BYTES {
                 break;
