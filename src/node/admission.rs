@@ -4,11 +4,12 @@
 //! waits for its turn, and any other request is refused at once. While the disk answers every request late, there are
 //! only [`FEW`] permits.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::lock;
+use parking_lot::Mutex;
+
 use crate::budget::{Budget, Lease, Waitlist};
 
 /// The number of permits while answers are late. This is enough to keep a disk busy.
@@ -133,7 +134,7 @@ impl Permit {
     /// Frees the place, and records whether the answer was late.
     pub(super) fn answered(self, now: Instant) {
         let Admission { limit, may_wait, late_since, .. } = &*self.admission;
-        let mut late_since = lock(late_since);
+        let mut late_since = late_since.lock();
         *late_since = (now - self.since > limit.wait).then(|| late_since.unwrap_or(now));
         let is_overloaded = late_since.is_some_and(|since| now - since >= GRACE);
         may_wait.store(if is_overloaded { limit.requests.min(FEW) } else { limit.requests }, Relaxed);

@@ -28,7 +28,7 @@ impl NodeHandle {
             }
             is_failing = matches!(step, Ok(Err(_)));
             match step {
-                Ok(Ok(true)) if self.shared.storage.sweeps() > FEW_SWEEPS => {}
+                Ok(Ok(true)) if self.shared.storage.disk().sweeps() > FEW_SWEEPS => {}
                 Ok(Ok(true)) => sleep(began.elapsed().min(CHECK_INTERVAL)).await,
                 _ => sleep(CHECK_INTERVAL).await,
             }
@@ -37,7 +37,7 @@ impl NodeHandle {
 
     /// Returns whether it took a step.
     fn sweep(&self) -> Result<bool, StorageError> {
-        let storage = &self.shared.storage;
+        let storage = self.shared.storage.disk();
         if self.may_migrate() {
             storage.migrate_elements()?;
         }
@@ -46,7 +46,7 @@ impl NodeHandle {
 
     /// A node can go back to release 0.3.0 for as long as a peer may still run it.
     fn may_migrate(&self) -> bool {
-        let stored = self.shared.storage.versions();
+        let stored = self.shared.storage.disk().versions();
         let is_upgraded = |address| stored.peers.get(address).is_some_and(|newest| *newest >= MinProtocol::V5 as u32);
         match stored.held {
             MinProtocol::V1 | MinProtocol::V3 => false,

@@ -13,7 +13,7 @@ use crate::types::Removal;
 
 /// Every kind of record, in the order of their keys. A key is a [tag](Self::tag), then the fields; numbers are big endian.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum RecordKey<'a> {
+pub(crate) enum RecordKey<'a> {
     /// Holds the siblings of a client's key.
     Siblings(&'a str),
     /// Belongs to an [element](super::elements::layout) of a client's key. A long key is encoded as its hash.
@@ -24,7 +24,7 @@ pub(super) enum RecordKey<'a> {
     Ancestry(Origin),
     /// Names the commit whose state the tables hold.
     Checkpoint,
-    /// Holds the usage of all [value files](super::value_files).
+    /// Holds the usage of all [value files](super::values::value_files).
     FileUsage,
     /// Says that writes of elements follow format 9. Holds nothing.
     Layout,
@@ -104,7 +104,7 @@ pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
 
 /// The records that are listed together. Each section is sorted and flushed apart from the others.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Section {
+pub(crate) enum Section {
     Keys,
     Elements,
     Others,
@@ -150,7 +150,7 @@ pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
     key.get(..=end + hash_bytes)
 }
 
-pub(super) struct RecordRange {
+pub(crate) struct RecordRange {
     pub(super) first: Vec<u8>,
     /// The first key after the range.
     pub(super) end: Vec<u8>,

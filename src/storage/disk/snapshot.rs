@@ -4,16 +4,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lsm_tree::{UserKey, UserValue};
 
-use super::elements::small::{SMALL_RECORDS, SmallCollection};
-use super::empty_ranges::Listing;
-use super::engine::Engine;
-use super::generation::KeyStore;
+use super::caches::empty_ranges::Listing;
+use super::caches::small::{SMALL_RECORDS, SmallCollection};
+use super::directory::generation::KeyStore;
+use super::engine::read_versions::ReadVersion;
+use super::engine::{Engine, UserKey, UserValue};
 use super::indexes::removal_key;
-use super::out_of_line;
-use super::read_versions::ReadVersion;
 use super::record::{RecordKey, RecordRange};
+use super::values::out_of_line;
 use crate::causality::{Dot, VersionVector};
 use crate::format;
 use crate::replica::Checkpoint;
@@ -24,7 +23,7 @@ use crate::types::{
 };
 
 #[derive(Clone)]
-pub(super) struct DiskSnapshot {
+pub(crate) struct DiskSnapshot {
     version: ReadVersion,
     position: u64,
     vector: VersionVector,

@@ -4,17 +4,17 @@
 //! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use lsm_tree::UserKey;
+use parking_lot::Mutex;
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::ElementState;
 use super::read;
 use crate::format::removal::Sweep;
 use crate::storage::StorageError;
-use crate::storage::disk::engine::{Engine, EngineWrite};
-use crate::storage::disk::read_versions::ReadVersion;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{Engine, EngineWrite, UserKey};
 use crate::storage::disk::record::{self, RecordKey, RecordRange};
 use crate::types::{End, Name, NameRange, RemovalMask};
 
@@ -29,7 +29,7 @@ const GAP_SEARCH_ELEMENTS: usize = 64;
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 #[derive(Default)]
-pub(in crate::storage::disk) struct SweepQueue(Mutex<Sweeps>);
+pub(crate) struct SweepQueue(Mutex<Sweeps>);
 
 #[derive(Default)]
 struct Sweeps {
@@ -40,18 +40,13 @@ struct Sweeps {
 }
 
 impl SweepQueue {
-    pub(in crate::storage::disk) fn len(&self) -> usize {
-        self.lock().unfinished.len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sweeps> {
-        // A panic can't leave the queue inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn len(&self) -> usize {
+        self.0.lock().unfinished.len()
     }
 }
 
 /// One step of a sweep. Steps must not overlap.
-pub(in crate::storage::disk) struct SweepStep {
+pub(crate) struct SweepStep {
     id: u64,
     sweep: Sweep,
     version: ReadVersion,
@@ -66,12 +61,12 @@ impl Engine {
     pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.lock().unfinished.push_back((id, sweep));
+        self.sweeps.0.lock().unfinished.push_back((id, sweep));
         id
     }
 
     /// Reads the layout and the sweeps from the tables.
-    pub(in crate::storage::disk) fn recover_sweeps(&self) -> Result<(), StorageError> {
+    pub(crate) fn recover_sweeps(&self) -> Result<(), StorageError> {
         let version = self.now();
         if self.get(&version, &RecordKey::Layout.encode())?.is_none() {
             return Ok(());
@@ -91,7 +86,7 @@ impl Engine {
                 }
                 None => state.layout = ElementLayout::Migrating,
             }
-            self.sweeps.lock().unfinished.push_back((id, sweep));
+            self.sweeps.0.lock().unfinished.push_back((id, sweep));
         }
         self.versions.change_elements(|recovered| *recovered = state);
         self.find_gaps()
@@ -100,7 +95,7 @@ impl Engine {
     /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, Sweep { removal, ranges }) in &self.sweeps.lock().unfinished {
+        for (_, Sweep { removal, ranges }) in &self.sweeps.0.lock().unfinished {
             let Some(removal) = removal else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(removal.kind).read_from(end);
@@ -120,15 +115,15 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 
 impl SweepStep {
     /// Call between writes.
-    pub(in crate::storage::disk) fn begin(engine: &Engine) -> Option<Self> {
-        let mut sweeps = engine.sweeps.lock();
+    pub(crate) fn begin(engine: &Engine) -> Option<Self> {
+        let mut sweeps = engine.sweeps.0.lock();
         let (id, sweep) = sweeps.unfinished.front()?.clone();
         sweeps.unfinished.rotate_left(1);
         Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
     }
 
     /// Reads the next records. Writes may go on meanwhile.
-    pub(in crate::storage::disk) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
+    pub(crate) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
         let range = self.sweep.ranges.last().expect("a sweep has a range");
         let mut bytes = 0;
         for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
@@ -148,7 +143,7 @@ impl SweepStep {
     }
 
     /// Rewrites the records that were found, and stores the progress. Call between writes.
-    pub(in crate::storage::disk) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
+    pub(crate) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
         let now = engine.now();
         let buffer = &now.buffers[0];
         let has_all_writes = Arc::ptr_eq(buffer, &self.version.buffers[0]);
@@ -171,7 +166,7 @@ impl SweepStep {
         let Self { id, mut sweep, next, .. } = self;
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
-        let mut sweeps = engine.sweeps.lock();
+        let mut sweeps = engine.sweeps.0.lock();
         let place =
             sweeps.unfinished.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
         if !sweep.ranges.is_empty() {

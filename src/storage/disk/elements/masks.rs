@@ -8,7 +8,7 @@ use crate::types::{Name, RemovalMask, Siblings};
 
 /// Each read version has its own.
 #[derive(Clone, Default)]
-pub(in crate::storage::disk) struct ElementState {
+pub(crate) struct ElementState {
     pub(super) layout: ElementLayout,
     masks: BTreeMap<Arc<ElementPrefix>, KeyMasks>,
 }

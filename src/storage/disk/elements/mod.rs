@@ -7,5 +7,4 @@ pub(super) mod gc;
 pub(super) mod layout;
 pub(super) mod masks;
 mod read;
-pub(super) mod small;
 mod write;

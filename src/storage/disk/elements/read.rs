@@ -4,32 +4,26 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use itertools::Itertools;
-use lsm_tree::{UserKey, UserValue};
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::KeyMasks;
 use crate::format;
 use crate::storage::StorageError;
-use crate::storage::disk::empty_ranges::Listing;
-use crate::storage::disk::engine::Engine;
-use crate::storage::disk::read_versions::ReadVersion;
-use crate::storage::disk::tree_reader::TreeReader;
+use crate::storage::disk::caches::empty_ranges::Listing;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::tree_reader::TreeReader;
+use crate::storage::disk::engine::{Engine, UserKey, UserValue};
 use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 
 type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
 
 impl Engine {
-    pub(in crate::storage::disk) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
+    pub(crate) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
         element(&self.reader, version, &ElementPrefix::new(key), name)
     }
 
-    pub(in crate::storage::disk) fn elements(
-        &self,
-        version: &ReadVersion,
-        key: &str,
-        names: &NameRange,
-    ) -> StoredElements {
+    pub(crate) fn elements(&self, version: &ReadVersion, key: &str, names: &NameRange) -> StoredElements {
         self.elements_at(version, ElementPrefix::new(key), names)
     }
 
@@ -65,7 +59,7 @@ impl Engine {
     }
 
     /// See [`KeyStates::elements_with`](crate::types::KeyStates::elements_with).
-    pub(in crate::storage::disk) fn elements_with(
+    pub(crate) fn elements_with(
         &self,
         version: &ReadVersion,
         need: ResetNeed,

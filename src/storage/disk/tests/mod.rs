@@ -114,7 +114,7 @@ fn names(path: &Path) -> Vec<PathBuf> {
 }
 
 fn keys(store: &DiskStorage) -> Arc<KeyStore> {
-    store.commits.lock().unwrap().keys.clone()
+    store.commits.lock().keys.clone()
 }
 
 /// Everything in a directory, to check that nothing changed.
@@ -269,7 +269,7 @@ fn missing_parents_of_the_directory_are_made() {
 fn reads_do_not_wait_for_commits() {
     let directory = written();
     let (store, _) = directory.open();
-    let _committing = store.commits.lock().unwrap();
+    let _committing = store.commits.lock();
     assert_eq!(values(&store.siblings("k").unwrap()), ["v"]);
     assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 1);
     assert_eq!(store.ops(&[range(origin(0, 7), 1, 1)], ALL).unwrap().len(), 1);

@@ -7,19 +7,19 @@
 
 use std::io;
 
-use super::engine::Engine;
 use super::replayed::ReplayedChanges;
 use crate::causality::{Hlc, VersionVector, WallMs};
 use crate::format;
 use crate::replica::{IDEMPOTENCY_TTL_MS, KeptBytes, KeyBefore, KeyedOps, Recovered};
 use crate::storage::StorageError;
+use crate::storage::disk::engine::Engine;
 use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 
 /// How much of the log's end is searched for idempotency keys, rounded up to whole files.
 const RECENT_BYTES: u64 = 64 << 20;
 
 /// Brings the engine up to the end of the log. Calls `before_files` before anything goes to disk.
-pub(super) fn recover(
+pub(crate) fn recover(
     engine: &Engine,
     log: &OpLog,
     appender: &Appender,

@@ -6,27 +6,29 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use super::DiskOptions;
-use super::directory::LockedDirectory;
-use super::elements::small::SmallCollection;
-use super::empty_ranges::EmptyRanges;
-use super::engine::Engine;
-use super::hot_keys::HotKeyCache;
-use super::indexes::StaleRemovals;
-use super::strays::HiddenStrays;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::LockedDirectory;
 use crate::storage::StorageError;
 use crate::storage::damage::{DamageCount, DamageTracker};
+use crate::storage::disk::DiskOptions;
+use crate::storage::disk::caches::empty_ranges::EmptyRanges;
+use crate::storage::disk::caches::hot_keys::HotKeyCache;
+use crate::storage::disk::caches::small::SmallCollection;
+use crate::storage::disk::engine::Engine;
+use crate::storage::disk::engine::strays::HiddenStrays;
+use crate::storage::disk::indexes::StaleRemovals;
 use crate::storage::files::{self, FileResult};
 
 /// The directory of the first generation.
-pub(super) const KEYS: &str = "keys";
+pub(crate) const KEYS: &str = "keys";
 
-pub(super) struct Generation {
-    pub(super) number: u64,
+pub(crate) struct Generation {
+    pub(crate) number: u64,
     path: PathBuf,
     /// `None` only while it is dropped.
     engine: Option<Engine>,
@@ -36,30 +38,30 @@ pub(super) struct Generation {
 }
 
 /// A generation that is read and written, with its caches.
-pub(super) struct KeyStore {
-    pub(super) generation: Generation,
-    pub(super) hot: HotKeyCache,
-    pub(super) small_collections: HotKeyCache<SmallCollection>,
-    pub(super) empty_ranges: Arc<EmptyRanges>,
-    pub(super) stale_removals: StaleRemovals,
+pub(crate) struct KeyStore {
+    pub(crate) generation: Generation,
+    pub(crate) hot: HotKeyCache,
+    pub(crate) small_collections: HotKeyCache<SmallCollection>,
+    pub(crate) empty_ranges: Arc<EmptyRanges>,
+    pub(crate) stale_removals: StaleRemovals,
 }
 
 /// Removes files on its own threads: a thread that serves requests may drop the last reader.
 #[derive(Default)]
-pub(super) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
+pub(crate) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
 
 /// The directory of all generations, and what each needs.
-pub(super) struct Generations {
-    pub(super) store: PathBuf,
-    pub(super) directory: Arc<LockedDirectory>,
-    pub(super) options: DiskOptions,
-    pub(super) remover: Arc<FileRemover>,
-    pub(super) found: DamageCount,
+pub(crate) struct Generations {
+    pub(crate) store: PathBuf,
+    pub(crate) directory: Arc<LockedDirectory>,
+    pub(crate) options: DiskOptions,
+    pub(crate) remover: Arc<FileRemover>,
+    pub(in crate::storage) found: DamageCount,
 }
 
 impl Generations {
     /// Opens the generation that the log names. Creates it if it is the first and does not exist.
-    pub(super) fn open(&self, number: u64) -> Result<Generation, StorageError> {
+    pub(crate) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         if number > 0 && !path.try_exists().at(&path).map_err(StorageError::File)? {
             return Err(StorageError::damaged("the store", format!("{} is missing", path.display())));
@@ -68,7 +70,7 @@ impl Generations {
     }
 
     /// Creates an empty generation. Its files go with it, unless the log names it by then.
-    pub(super) fn create(&self, number: u64) -> Result<Generation, StorageError> {
+    pub(crate) fn create(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         files::remove_dir(&path).map_err(StorageError::File)?;
         let generation = self.generation(number, path, false)?;
@@ -83,7 +85,7 @@ impl Generations {
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })
     }
 
-    pub(super) fn remove_others(&self, number: u64) -> io::Result<()> {
+    pub(crate) fn remove_others(&self, number: u64) -> io::Result<()> {
         for found in files::entries(&self.store)?.iter().map(|entry| entry.path()) {
             let other = found.extension().and_then(|number| number.to_str()?.parse().ok()).unwrap_or(0);
             if other != number && found == path(&self.store, other) {
@@ -95,12 +97,12 @@ impl Generations {
 }
 
 impl Generation {
-    pub(super) fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Engine {
         self.engine.as_ref().expect("it is there until this is dropped")
     }
 
     /// Sets whether the log names it.
-    pub(super) fn stays(&self, stays: bool) {
+    pub(crate) fn stays(&self, stays: bool) {
         self.stays.store(stays, Ordering::SeqCst);
     }
 }
@@ -121,7 +123,7 @@ impl Drop for Generation {
 }
 
 impl KeyStore {
-    pub(super) fn new(generation: Generation, options: DiskOptions) -> Self {
+    pub(crate) fn new(generation: Generation, options: DiskOptions) -> Self {
         Self {
             generation,
             hot: HotKeyCache::new(options.hot_bytes),
@@ -131,13 +133,13 @@ impl KeyStore {
         }
     }
 
-    pub(super) fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Engine {
         self.generation.engine()
     }
 }
 
 impl FileRemover {
-    pub(super) fn begin(&self, work: impl FnOnce() + Send + 'static) {
+    pub(crate) fn begin(&self, work: impl FnOnce() + Send + 'static) {
         match thread::Builder::new().name("remove".to_owned()).spawn(work) {
             Ok(thread) => {
                 let mut threads = self.threads();
@@ -150,14 +152,13 @@ impl FileRemover {
     }
 
     /// Waits for the deletions that have begun.
-    pub(super) fn wait(&self) {
+    pub(crate) fn wait(&self) {
         let threads = std::mem::take(&mut *self.threads());
         threads.into_iter().for_each(join);
     }
 
     fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        // A panic can't leave the list inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,15 +1,19 @@
 //! Two indexes that spare a scan of all keys: the keys with a conflict, and the keys with an expiry in order of their
 //! removal. A write never reads them: the key's summary before the write says which records it had.
 
+pub(super) mod census;
+mod timeline;
+
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::record::RecordKey;
 use crate::types::{Key, KeySummary, Removal};
 
 /// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
 #[derive(Default)]
-pub(super) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
+pub(crate) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
 
 impl IndexChanges {
     pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
@@ -47,13 +51,13 @@ impl IndexChanges {
 /// Records in the index of removals that are earlier than their keys say. Earlier releases wrote them: they could remove the
 /// newest value of a key before older ones. A listing notes them, and the next commit corrects them.
 #[derive(Default)]
-pub(super) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
+pub(crate) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
 
 impl StaleRemovals {
     const MAX_RECORDS: usize = 1_024;
 
     pub(super) fn note(&self, record: &[u8], key: Key) {
-        let mut stale = self.lock();
+        let mut stale = self.0.lock();
         if stale.len() < Self::MAX_RECORDS {
             stale.insert(record.to_vec(), key);
         }
@@ -65,7 +69,7 @@ impl StaleRemovals {
         due: impl Fn(&str) -> Option<Option<Removal>>,
     ) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let mut records = Vec::new();
-        for (stale, key) in std::mem::take(&mut *self.lock()) {
+        for (stale, key) in std::mem::take(&mut *self.0.lock()) {
             let Some(right) = due(&key).map(|due| due.map(|due| removal_key(due, &key))) else { continue };
             if right.as_ref() != Some(&stale) {
                 records.push((stale, None));
@@ -73,10 +77,6 @@ impl StaleRemovals {
             }
         }
         records
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Key>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -14,15 +14,15 @@ use super::write_buffer::BufferedValue;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
 
-pub(super) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
+pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
-pub(super) struct TreeReader {
-    pub(super) tree: AnyTree,
-    pub(super) damage: DamageTracker,
+pub(crate) struct TreeReader {
+    pub(crate) tree: AnyTree,
+    pub(crate) damage: DamageTracker,
 }
 
 impl TreeReader {
-    pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
+    pub(crate) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
         match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
             Some(value) => Ok(value),
             None => self
@@ -31,8 +31,8 @@ impl TreeReader {
         }
     }
 
-    /// The range must lie in one [section](super::record::Section).
-    pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
+    /// The range must lie in one [section](crate::storage::disk::record::Section).
+    pub(crate) fn range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
         if range.is_empty() {
             return Box::new(std::iter::empty());
         }
@@ -68,12 +68,12 @@ fn overlay(
     }))
 }
 
-pub(super) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageError {
+pub(crate) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageError {
     engine_error(&tree.tree_config().path, error)
 }
 
 /// Converts an error of the engine in a directory. It does not say which file it concerns.
-pub(super) fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
+pub(crate) fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
     match error {
         // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.
         lsm_tree::Error::Io(error)

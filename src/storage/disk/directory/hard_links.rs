@@ -1,4 +1,4 @@
-//! Tests whether a file system has hard links that [value files](super::value_files) can use. FUSE file systems such as bindfs
+//! Tests whether a file system has hard links that [value files](crate::storage::disk::values::value_files) can use. FUSE file systems such as bindfs
 //! and mergerfs cache the length and the content of each name apart, so a reader of one name misses what the log appends
 //! under the other.
 

@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::iter;
 use std::ops::{Bound, Range};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use foldhash::quality::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use super::record::Section;
+use crate::storage::disk::record::Section;
 
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
@@ -23,10 +24,10 @@ const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot
 const KEYS_PER_LOCK: usize = 64;
 
 /// A record's value; `None` is a tombstone.
-pub(super) type BufferedValue = Option<UserValue>;
+pub(crate) type BufferedValue = Option<UserValue>;
 
 #[derive(Default)]
-pub(super) struct WriteBuffer {
+pub(crate) struct WriteBuffer {
     hasher: RandomState,
     content: RwLock<BufferContent>,
     /// One for each section. The node lists the index of removals every second, which must not sort the clients' keys.
@@ -84,18 +85,18 @@ fn widen(hash: u32) -> u64 {
 
 impl WriteBuffer {
     /// Returns a buffer that does not move in memory until it holds about `bytes`.
-    pub(super) fn with_capacity(bytes: u64) -> Self {
+    pub(crate) fn with_capacity(bytes: u64) -> Self {
         let content = BufferContent { bytes: Vec::with_capacity((bytes + bytes / 8) as usize), ..Default::default() };
         Self { content: content.into(), ..Self::default() }
     }
 
     /// Adds a record, or a tombstone for `None`. Sequence numbers must not decrease.
-    pub(super) fn put(&self, key: &[u8], value: Option<&[u8]>, seqno: SeqNo) {
+    pub(crate) fn put(&self, key: &[u8], value: Option<&[u8]>, seqno: SeqNo) {
         let (hash, is_tombstone, value) =
             (self.hasher.hash_one(key) as u32, value.is_none(), value.unwrap_or_default());
         let key_bytes = key.len().try_into().expect("ops have no longer keys than the engine");
         let value_bytes = value.len().try_into().expect("a record is much smaller than 4 GiB");
-        let mut content = self.content.write().unwrap_or_else(PoisonError::into_inner);
+        let mut content = self.content.write();
         let BufferContent { bytes, records, newest, tombstones } = &mut *content;
         let (start, record) = (bytes.len(), records.len() as u32);
         let is_match = |slot: &HashSlot| slot.hash == hash && records[slot.record as usize].key(bytes) == key;
@@ -115,12 +116,12 @@ impl WriteBuffer {
         *tombstones += u64::from(is_tombstone);
     }
 
-    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
         self.read(key, SeqNo::MAX, |_| ()).is_some()
     }
 
     /// Returns the key's last record before the write `seqno`, if this buffer has one.
-    pub(super) fn get(&self, key: &[u8], seqno: SeqNo) -> Option<BufferedValue> {
+    pub(crate) fn get(&self, key: &[u8], seqno: SeqNo) -> Option<BufferedValue> {
         self.read(key, seqno, |value| value.map(UserValue::from))
     }
 
@@ -136,7 +137,7 @@ impl WriteBuffer {
 
     /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,
     /// and must lie in one section.
-    pub(super) fn range(
+    pub(crate) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,
         seqno: SeqNo,
@@ -146,7 +147,7 @@ impl WriteBuffer {
         self.sort_new_keys(section);
         let (mut from, mut end) = (Bound::Included(start), end);
         let batches = iter::from_fn(move || {
-            let sorted = self.sorted[section as usize].lock().unwrap_or_else(PoisonError::into_inner);
+            let sorted = self.sorted[section as usize].lock();
             let keys = sorted.keys.range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end))).cloned();
             let keys: Vec<_> =
                 if is_reverse { keys.rev().take(KEYS_PER_LOCK).collect() } else { keys.take(KEYS_PER_LOCK).collect() };
@@ -162,7 +163,7 @@ impl WriteBuffer {
     }
 
     fn sort_new_keys(&self, section: Section) {
-        let mut sorted = self.sorted[section as usize].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sorted = self.sorted[section as usize].lock();
         let (count, mut new) = (self.record_count(), Vec::new());
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
             let BufferContent { bytes, records, .. } = &*self.content();
@@ -180,7 +181,7 @@ impl WriteBuffer {
     }
 
     /// Returns the newest record of each key, in order. Older read versions keep the buffer, so no table needs the others.
-    pub(super) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
+    pub(crate) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
         let content = self.content();
         let key = |index: usize| content.records[index].key(&content.bytes);
         let newest = (0..content.records.len()).filter(|index| content.records[*index].is_newest);
@@ -193,27 +194,26 @@ impl WriteBuffer {
         })
     }
 
-    pub(super) fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let content = self.content();
         (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
     }
 
     /// Whether a write came late enough to be in this buffer.
-    pub(super) fn has_write(&self, seqno: SeqNo) -> bool {
+    pub(crate) fn has_write(&self, seqno: SeqNo) -> bool {
         self.content().records.first().is_some_and(|first| first.seqno <= seqno)
     }
 
-    pub(super) fn record_count(&self) -> usize {
+    pub(crate) fn record_count(&self) -> usize {
         self.content().records.len()
     }
 
-    pub(super) fn tombstone_count(&self) -> u64 {
+    pub(crate) fn tombstone_count(&self) -> u64 {
         self.content().tombstones
     }
 
     fn content(&self) -> RwLockReadGuard<'_, BufferContent> {
-        // The writer can panic only before it takes the lock.
-        self.content.read().unwrap_or_else(PoisonError::into_inner)
+        self.content.read()
     }
 }
 

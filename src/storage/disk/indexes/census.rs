@@ -5,13 +5,15 @@
 //! Nothing of this is on disk, and a store that is never asked does not count.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use super::DiskStorage;
-use super::snapshot::DiskSnapshot;
+use parking_lot::{Mutex, MutexGuard};
+
 use super::timeline::{MAX_MOMENTS, Timeline};
 use crate::causality::WallMs;
 use crate::replica::KeyUpdate;
+use crate::storage::disk::DiskStorage;
+use crate::storage::disk::snapshot::DiskSnapshot;
 use crate::storage::{CommitBatch, Snapshot, StorageError};
 use crate::types::key_name::database_of;
 use crate::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
@@ -26,7 +28,7 @@ pub struct CountedKeys {
 }
 
 #[derive(Default)]
-pub(super) struct Census {
+pub(crate) struct Census {
     /// A commit is published under this lock, so the timeline always describes the published snapshot.
     state: Mutex<CensusState>,
     /// Held while all keys are read.
@@ -78,13 +80,13 @@ impl CensusChanges {
 
 impl Census {
     /// Drops the counts, because the state is replaced. Call between commits.
-    pub(super) fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.lock().timeline = None;
     }
 
     fn lock(&self) -> MutexGuard<'_, CensusState> {
         // No commit follows one that panicked.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -97,7 +99,7 @@ impl CensusState {
 
 impl DiskStorage {
     /// Makes the state after a commit visible, and counts its changes.
-    pub(super) fn publish_commit(&self, batch: &CommitBatch, after: DiskSnapshot) {
+    pub(crate) fn publish_commit(&self, batch: &CommitBatch, after: DiskSnapshot) {
         let published = &self.shared.published;
         let is_counted = self.census.lock().timeline.is_some();
         let changes = is_counted.then(|| CensusChanges::of_commit(batch, &published.load(), &after));
@@ -127,7 +129,7 @@ impl DiskStorage {
 
     /// Like [`counted_keys`](Self::counted_keys), but reads all keys if necessary. Commits go on meanwhile.
     pub fn count_keys(&self, now: WallMs) -> Result<CountedKeys, StorageError> {
-        let _counting = self.census.counting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _counting = self.census.counting.lock();
         loop {
             if let Some(counted) = self.counted_keys(now) {
                 return Ok(counted);
@@ -139,7 +141,7 @@ impl DiskStorage {
     /// Builds a new timeline. Gives up if the state is replaced meanwhile.
     fn read_all_keys(&self, now: WallMs) -> Result<(), StorageError> {
         let snapshot = {
-            let _between_commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+            let _between_commits = self.commits.lock();
             let mut state = self.census.lock();
             (state.timeline, state.is_complete) = (Some(Timeline::new(now, MAX_MOMENTS)), false);
             self.shared.published.load_full()

@@ -9,25 +9,25 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use lsm_tree::SeqNo;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::causality::Dot;
 use crate::format;
 use crate::format::siblings::ValuePointer;
 use crate::storage::batch::{CommitBatch, LargeValue};
+use crate::storage::disk::engine::SeqNo;
 use crate::storage::oplog::DurableCommit;
 use crate::storage::{StorageError, files};
 use crate::types::Value;
 
-pub(super) const DIRECTORY: &str = "large";
+pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
 
 /// The large values of a commit, by their op and key.
-pub(super) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
+pub(crate) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
 
-pub(super) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
+pub(crate) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
     let pointers = batch.large_values.iter().map(|value| {
         let LargeValue { op, offset, length, checksum, .. } = *value;
         let (dot, (file, _)) = (batch.ops[op].dot, commit.file());
@@ -36,7 +36,7 @@ pub(super) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> Ne
     pointers.collect()
 }
 
-pub(super) struct ValueFiles {
+pub(crate) struct ValueFiles {
     directory: PathBuf,
     state: Mutex<ValueFileState>,
 }
@@ -50,20 +50,20 @@ struct ValueFileState {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct FileUsage {
+pub(crate) struct FileUsage {
     /// The bytes that the newest records point to.
-    pub(super) used: u64,
+    pub(crate) used: u64,
     /// The last write that lowered `used`; 0 if it was before the store was opened.
-    pub(super) lowered: SeqNo,
+    pub(crate) lowered: SeqNo,
     /// The length of the file, once it is known to be final.
-    pub(super) length: Option<u64>,
+    pub(crate) length: Option<u64>,
     /// Whether [`value_file_gc`](super::value_file_gc) has read the file as far as it can.
-    pub(super) is_searched: bool,
+    pub(crate) is_searched: bool,
 }
 
 impl ValueFiles {
     /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
-    pub(super) fn open(keys: &Path) -> io::Result<Self> {
+    pub(crate) fn open(keys: &Path) -> io::Result<Self> {
         let (directory, mut state) = (keys.join(DIRECTORY), ValueFileState::default());
         for entry in files::entries(&directory)? {
             let file = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
@@ -73,13 +73,13 @@ impl ValueFiles {
     }
 
     /// Returns the counts to store with a checkpoint; `None` if there are no files.
-    pub(super) fn save(&self) -> Option<Vec<u8>> {
+    pub(crate) fn save(&self) -> Option<Vec<u8>> {
         let files = &self.lock().files;
         let used = files.iter().map(|(file, usage)| (*file, usage.used)).filter(|(_, used)| *used > 0);
         (!files.is_empty()).then(|| format::file_usage::encode(&used.collect()))
     }
 
-    pub(super) fn restore(&self, saved: &[u8]) -> Result<(), StorageError> {
+    pub(crate) fn restore(&self, saved: &[u8]) -> Result<(), StorageError> {
         let saved = format::file_usage::decode(saved).map_err(|error| StorageError::damaged("the store", error))?;
         self.lock()
             .files
@@ -88,7 +88,7 @@ impl ValueFiles {
     }
 
     /// Links the file of a commit. Returns whether records may point into it: some file systems have no hard links.
-    pub(super) fn link(&self, commit: &DurableCommit) -> bool {
+    pub(crate) fn link(&self, commit: &DurableCommit) -> bool {
         let (file, source) = commit.file();
         let last = self.lock().last_link;
         if let Some((_, worked)) = last.filter(|(last, _)| *last == file) {
@@ -118,7 +118,7 @@ impl ValueFiles {
     }
 
     /// Counts the pointers of a record that the write `seqno` changes.
-    pub(super) fn count(&self, before: &[ValuePointer], after: &[ValuePointer], seqno: SeqNo) {
+    pub(crate) fn count(&self, before: &[ValuePointer], after: &[ValuePointer], seqno: SeqNo) {
         let files = &mut self.lock().files;
         for added in after.iter().filter(|pointer| !before.contains(pointer)) {
             files.entry(added.file).or_default().used += u64::from(added.length);
@@ -130,7 +130,7 @@ impl ValueFiles {
         }
     }
 
-    pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
+    pub(crate) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
         let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
         let problem = match File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
             Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(Value::from_bytes(&bytes)),
@@ -145,7 +145,7 @@ impl ValueFiles {
 
     /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a
     /// file that uses at most `spare_bytes`, an unused sixteenth is enough.
-    pub(super) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
+    pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
         let mut state = self.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {
             usage.length = usage.length.or_else(|| Some(fs::metadata(self.path(*file)).ok()?.len()));
@@ -156,29 +156,29 @@ impl ValueFiles {
         sparse.collect()
     }
 
-    pub(super) fn used_bytes(&self) -> u64 {
+    pub(crate) fn used_bytes(&self) -> u64 {
         self.lock().files.values().map(|usage| usage.used).sum()
     }
 
-    pub(super) fn is_used(&self, file: u64) -> bool {
+    pub(crate) fn is_used(&self, file: u64) -> bool {
         self.lock().files.get(&file).is_some_and(|usage| usage.used > 0)
     }
 
-    pub(super) fn note_searched(&self, file: u64) {
+    pub(crate) fn note_searched(&self, file: u64) {
         self.lock().files.entry(file).and_modify(|usage| usage.is_searched = true);
     }
 
     /// Forgets an unused file. If the caller does not remove it, the next start finds it again.
-    pub(super) fn forget(&self, file: u64) {
+    pub(crate) fn forget(&self, file: u64) {
         self.lock().files.remove(&file);
     }
 
-    pub(super) fn path(&self, file: u64) -> PathBuf {
+    pub(crate) fn path(&self, file: u64) -> PathBuf {
         self.directory.join(format!("{file:020}"))
     }
 
     fn lock(&self) -> MutexGuard<'_, ValueFileState> {
         // No commit follows one that panicked.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

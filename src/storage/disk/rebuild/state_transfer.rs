@@ -4,20 +4,21 @@
 //! replayed. If this node's keys can't all be read, its whole log is replayed instead. The new state has no effect
 //! before the log names its generation.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use arc_swap::ArcSwap;
+use parking_lot::MutexGuard;
 
-use super::CommitState;
-use super::engine::{CommitChanges, Engine};
-use super::generation::{Generation, Generations};
-use super::record;
 use super::replayed::ReplayedChanges;
-use super::snapshot::DiskSnapshot;
 use crate::causality::VersionVector;
 use crate::format;
 use crate::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
+use crate::storage::disk::CommitState;
+use crate::storage::disk::directory::generation::{Generation, Generations};
+use crate::storage::disk::engine::{CommitChanges, Engine};
+use crate::storage::disk::record;
+use crate::storage::disk::snapshot::DiskSnapshot;
 use crate::storage::oplog::{self, OpLog};
 use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
 use crate::types::{Address, Key, KeySummary, MinProtocol, Siblings};
@@ -39,18 +40,18 @@ pub struct StateBuilder {
 
 /// The parts of a store that its state builders use, too.
 #[derive(Clone)]
-pub(super) struct SharedParts {
-    pub(super) log: Arc<OpLog>,
-    pub(super) holds: Holds,
+pub(crate) struct SharedParts {
+    pub(in crate::storage) log: Arc<OpLog>,
+    pub(in crate::storage) holds: Holds,
     /// As of the last commit.
-    pub(super) published: Arc<ArcSwap<DiskSnapshot>>,
+    pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
     /// The number of the newest generation.
-    pub(super) newest: Arc<AtomicU64>,
+    pub(crate) newest: Arc<AtomicU64>,
 }
 
 impl StateBuilder {
     /// Begins a state with what the store has between two commits. The next commit need not wait for the new engine.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         shared: SharedParts,
         generations: &Generations,
         peer: PeerState,
@@ -80,7 +81,7 @@ impl StateBuilder {
     }
 
     /// Checks that this is the newest builder of the store with these parts.
-    pub(super) fn check(&self, shared: &SharedParts) -> Result<(), StorageError> {
+    pub(crate) fn check(&self, shared: &SharedParts) -> Result<(), StorageError> {
         let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
         if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
             Ok(())
@@ -129,7 +130,7 @@ impl StateBuilder {
     ///
     /// Also returns what the replica installs, and the checkpoint that is stored. The stored one has this node's own
     /// clock reading, because a restart continues from it: a peer's may be far ahead of the time.
-    pub(super) fn finish(
+    pub(crate) fn finish(
         mut self,
         own: &Checkpoint,
         floor: &VersionVector,

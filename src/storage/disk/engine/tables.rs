@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use lsm_tree::checksum::ChecksummedWriter;
 
-use super::value_files::DIRECTORY as VALUE_FILES;
 use crate::storage::StorageError;
+use crate::storage::disk::values::value_files::DIRECTORY as VALUE_FILES;
 use crate::storage::files::{self, FileResult};
 
 pub(super) const TABLES: &str = "tables";

@@ -7,9 +7,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::directory::{self, IDENTITY, RESTORING};
-use super::{DiskStorage, STORE};
 use crate::replica::Checkpoint;
+use crate::storage::disk::directory::{self, IDENTITY, RESTORING};
+use crate::storage::disk::{DiskStorage, STORE};
 use crate::storage::files::{self, FileResult};
 use crate::storage::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 use crate::types::{Address, Siblings};

@@ -9,9 +9,9 @@
 //! reads. Otherwise the key may have changed meanwhile, and the stale entry would stay.
 
 use std::hash::BuildHasher;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use foldhash::quality::RandomState;
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
@@ -24,7 +24,7 @@ const ENTRY_BYTES: usize = 128;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
 /// What a cache holds for a key.
-pub(super) trait Cached: Clone {
+pub(crate) trait Cached: Clone {
     fn memory_bytes(&self) -> usize;
 }
 
@@ -34,7 +34,7 @@ impl Cached for Siblings {
     }
 }
 
-pub(super) struct HotKeyCache<V = Siblings> {
+pub(crate) struct HotKeyCache<V = Siblings> {
     shards: Vec<Mutex<CacheShard<V>>>,
     hasher: RandomState,
 }
@@ -60,7 +60,7 @@ impl<V: Cached> Weighter<Key, VersionedEntry<V>> for StateWeighter {
 }
 
 impl<V: Cached> HotKeyCache<V> {
-    pub(super) fn new(bytes: u64) -> Self {
+    pub(crate) fn new(bytes: u64) -> Self {
         let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
         let shard =
             |_| CacheShard { changed: 0, entries: Cache::with_weighter(estimate, bytes / SHARDS, StateWeighter) };
@@ -68,12 +68,12 @@ impl<V: Cached> HotKeyCache<V> {
     }
 
     /// The value of `key` in the state at `position`, if it is cached.
-    pub(super) fn get(&self, key: &str, position: u64) -> Option<V> {
+    pub(crate) fn get(&self, key: &str, position: u64) -> Option<V> {
         self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
     }
 
     /// Caches a value that was read from the state at `position`, unless a later commit wrote to the shard.
-    pub(super) fn keep(&self, key: &str, position: u64, value: &V) {
+    pub(crate) fn keep(&self, key: &str, position: u64, value: &V) {
         let mut shard = self.shard(key);
         if shard.changed <= position {
             shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
@@ -81,7 +81,7 @@ impl<V: Cached> HotKeyCache<V> {
     }
 
     /// Updates the cache for a commit up to `position`, before that is visible. `None` if the new value is not known.
-    pub(super) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
+    pub(crate) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
         let mut shard = self.shard(key);
         shard.changed = position;
         match value {
@@ -95,8 +95,7 @@ impl<V: Cached> HotKeyCache<V> {
     }
 
     fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard<V>> {
-        // A panic can lose an entry, but never leave a wrong one.
-        self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock()
     }
 }
 
@@ -152,7 +151,7 @@ mod tests {
         for key in 0..100_000 {
             hot.keep(&format!("key {key}"), 1, &written_at(1));
         }
-        let weight = || hot.shards.iter().map(|shard| shard.lock().expect("it is free").entries.weight()).sum::<u64>();
+        let weight = || hot.shards.iter().map(|shard| shard.lock().entries.weight()).sum::<u64>();
         assert!(weight() <= 1 << 20 && weight() > 1 << 19, "{}", weight());
         let longer =
             Siblings::new(vec![Sibling { value: "v".repeat(2_000).into(), ..written_at(2).as_slice()[0].clone() }]);

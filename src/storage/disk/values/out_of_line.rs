@@ -2,17 +2,15 @@
 //! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a large value has a
 //! record of its own, and so have the longer values of a key that has several.
 
-use lsm_tree::SeqNo;
-
-use super::directory::OUT_OF_LINE_FORMAT;
-use super::engine::{Engine, EngineWrite};
-use super::read_versions::ReadVersion;
-use super::record::RecordKey;
 use super::value_files::NewPointers;
 use crate::causality::Dot;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::format::siblings::{KeyRecord, ValuePointer};
 use crate::storage::StorageError;
+use crate::storage::disk::directory::OUT_OF_LINE_FORMAT;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{Engine, EngineWrite, SeqNo};
+use crate::storage::disk::record::RecordKey;
 use crate::types::{Sibling, Siblings, StringDigest, Value};
 
 /// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
@@ -45,7 +43,7 @@ fn with_own_records(key: &KeyRecord) -> impl Iterator<Item = Dot> {
 
 impl Engine {
     /// Writes a key that may have out-of-line values, before or after the write.
-    pub(super) fn put_out_of_line(
+    pub(crate) fn put_out_of_line(
         &self,
         write: &EngineWrite,
         key: &str,
@@ -63,7 +61,7 @@ impl Engine {
     }
 
     /// Stores the value that the op `dot` wrote in the engine, if the key still points to it.
-    pub(super) fn replace_pointer(&self, key: &str, dot: Dot, value: &Value) -> Result<(), StorageError> {
+    pub(crate) fn replace_pointer(&self, key: &str, dot: Dot, value: &Value) -> Result<(), StorageError> {
         let write = self.begin_write();
         let before = self.key_record(&write.before, key)?;
         if before.pointer(dot).is_some() {
@@ -128,12 +126,12 @@ impl Engine {
     }
 
     /// Decodes a key's record and loads its out-of-line values.
-    pub(super) fn decode(&self, version: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
+    pub(crate) fn decode(&self, version: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
         self.with_values(version, key, decode(key, record)?)
     }
 
     /// The siblings of a key, with all their values.
-    pub(super) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+    pub(crate) fn siblings(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
         let stored = self.key_record(version, key)?;
         self.track_damage(self.with_values(version, key, stored))
     }
@@ -150,11 +148,11 @@ impl Engine {
     }
 
     /// The siblings of a key, without their out-of-line values.
-    pub(super) fn siblings_in_line(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
+    pub(crate) fn siblings_in_line(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
         Ok(self.key_record(version, key)?.siblings)
     }
 
-    pub(super) fn key_record(&self, version: &ReadVersion, key: &str) -> Result<KeyRecord, StorageError> {
+    pub(crate) fn key_record(&self, version: &ReadVersion, key: &str) -> Result<KeyRecord, StorageError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(KeyRecord::default());
         }
@@ -165,7 +163,7 @@ impl Engine {
     }
 }
 
-pub(super) fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError> {
+pub(crate) fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError> {
     KeyRecord::decode(record).map_err(|error| damaged(key, error))
 }
 

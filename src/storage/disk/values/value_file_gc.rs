@@ -1,10 +1,10 @@
 //! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
 //! tables, and then deletes them. This runs between commits, in small steps.
 
-use super::engine::Engine;
-use super::generation::FileRemover;
 use crate::format;
 use crate::replica::Checkpoint;
+use crate::storage::disk::directory::generation::FileRemover;
+use crate::storage::disk::engine::Engine;
 use crate::storage::oplog::LogFileReader;
 use crate::storage::{StorageError, files};
 use crate::types::Value;
@@ -13,7 +13,7 @@ use crate::types::Value;
 const MAX_WAITING_FILES: usize = 4;
 
 #[derive(Default)]
-pub(super) struct ValueFileGc {
+pub(crate) struct ValueFileGc {
     /// The files to empty, the least used last.
     queue: Vec<u64>,
     current: Option<(u64, LogFileReader)>,
@@ -21,7 +21,7 @@ pub(super) struct ValueFileGc {
 
 impl ValueFileGc {
     /// Deletes the files that nothing needs any more, and chooses the next ones to empty.
-    pub(super) fn plan(&mut self, engine: &Engine, log_start: u64, checkpoint: &Checkpoint, remover: &FileRemover) {
+    pub(crate) fn plan(&mut self, engine: &Engine, log_start: u64, checkpoint: &Checkpoint, remover: &FileRemover) {
         let (unused, mut sparse): (Vec<_>, Vec<_>) =
             engine.sparse_files(log_start).into_iter().partition(|(_, usage)| usage.used == 0);
         sparse.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.used));
@@ -46,13 +46,13 @@ impl ValueFileGc {
         }
     }
 
-    pub(super) fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.queue.len() > MAX_WAITING_FILES
     }
 
     /// Reads about `bytes` of the chosen files, but stops when the write buffer is full. A file that can't be read stays
     /// until clients have replaced its values.
-    pub(super) fn advance(&mut self, engine: &Engine, mut bytes: usize) {
+    pub(crate) fn advance(&mut self, engine: &Engine, mut bytes: usize) {
         while bytes > 0 && !engine.is_full() {
             let Some(file) = self.current.as_ref().map(|(file, _)| *file).or_else(|| self.queue.pop()) else { return };
             match self.copy_next_op(engine, file) {

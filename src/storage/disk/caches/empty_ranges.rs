@@ -6,8 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
@@ -31,7 +33,7 @@ const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
 
-pub(super) struct EmptyRanges(Mutex<RangeState>);
+pub(crate) struct EmptyRanges(Mutex<RangeState>);
 
 impl Default for EmptyRanges {
     fn default() -> Self {
@@ -184,20 +186,20 @@ impl RangeState {
 }
 
 impl EmptyRanges {
-    pub(super) fn with_limit(max_ranges: usize) -> Self {
+    pub(crate) fn with_limit(max_ranges: usize) -> Self {
         Self(RangeState { max_ranges, ..RangeState::default() }.into())
     }
 
     /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
-    pub(super) fn removed(&self, position: u64, keys: Keys, records: u64) {
+    pub(crate) fn removed(&self, position: u64, keys: Keys, records: u64) {
         if records >= MIN_REMOVED {
-            self.lock().record(keys, position, records);
+            self.0.lock().record(keys, position, records);
         }
     }
 
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
-    pub(super) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
-        let mut state = self.lock();
+    pub(crate) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
+        let mut state = self.0.lock();
         state.position = position;
         if state.ranges.is_empty() && state.listings.is_empty() {
             return;
@@ -210,15 +212,10 @@ impl EmptyRanges {
         fastrand::Rng::with_seed(position).shuffle(&mut keys);
         keys.iter().for_each(|key| state.write(key.as_ref()));
     }
-
-    fn lock(&self) -> MutexGuard<'_, RangeState> {
-        // A panic can't leave the state inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The records of a range of keys in one snapshot. `R` reads a part of the range, in the listing's direction.
-pub(super) struct Listing<R, I> {
+pub(crate) struct Listing<R, I> {
     ranges: Arc<EmptyRanges>,
     read: R,
     is_reverse: bool,
@@ -239,8 +236,8 @@ struct Recording {
 }
 
 impl<R, I> Listing<R, I> {
-    pub(super) fn new(ranges: Arc<EmptyRanges>, keys: Keys, is_reverse: bool, position: u64, read: R) -> Self {
-        let mut state = ranges.lock();
+    pub(crate) fn new(ranges: Arc<EmptyRanges>, keys: Keys, is_reverse: bool, position: u64, read: R) -> Self {
+        let mut state = ranges.0.lock();
         if state.forgets_pieces_at.take_if(|at| *at <= Instant::now()).is_some() {
             state.ranges.retain(|_, range| !(1..SMALL_PIECE_RECORDS).contains(&std::mem::take(&mut range.removed)));
         }
@@ -266,7 +263,7 @@ impl<R, I> Listing<R, I> {
     }
 
     fn record(&self, crossed: Keys, removed: u64) {
-        let mut state = self.ranges.lock();
+        let mut state = self.ranges.0.lock();
         match self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone()) {
             None => state.record(crossed, self.position, removed),
             Some(written) => {
@@ -292,7 +289,7 @@ impl<R, I> Listing<R, I> {
 
     fn stop_recording(&mut self) {
         if let Some(recording) = self.recording.take() {
-            self.ranges.lock().listings.remove(&recording.id);
+            self.ranges.0.lock().listings.remove(&recording.id);
         }
     }
 }
@@ -313,7 +310,7 @@ where
             if next.is_some() || self.rest.is_empty() {
                 break next;
             }
-            let (part, skipped) = self.ranges.lock().next_part(&mut self.rest, self.is_reverse, self.position);
+            let (part, skipped) = self.ranges.0.lock().next_part(&mut self.rest, self.is_reverse, self.position);
             has_skipped |= skipped;
             self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
         };

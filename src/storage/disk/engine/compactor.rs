@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
@@ -16,15 +16,16 @@ use std::{fmt, io};
 use itertools::Itertools;
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree};
+use parking_lot::{Condvar, Mutex};
 
-use super::directory;
 use super::read_versions::ReadVersions;
-use super::record::Section;
 use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::write_buffer::WriteBuffer;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
+use crate::storage::disk::directory;
+use crate::storage::disk::record::Section;
 
 /// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
@@ -61,7 +62,7 @@ const TIGHT_BYTES: u64 = 1 << 30;
 /// Readers let go of old tables, and other programs free space, without telling the compactor.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Compactor {
+pub(crate) struct Compactor {
     shared: Arc<CompactorShared>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -106,14 +107,14 @@ impl CompactorState {
 }
 
 #[derive(Clone)]
-pub(super) struct SealedBuffer {
-    pub(super) buffer: Arc<WriteBuffer>,
+pub(crate) struct SealedBuffer {
+    pub(crate) buffer: Arc<WriteBuffer>,
     /// The position of its checkpoint, if it has one.
-    pub(super) position: Option<u64>,
+    pub(crate) position: Option<u64>,
 }
 
 impl Compactor {
-    pub(super) fn start(tree: AnyTree, versions: ReadVersions, damage: DamageTracker) -> io::Result<Self> {
+    pub(crate) fn start(tree: AnyTree, versions: ReadVersions, damage: DamageTracker) -> io::Result<Self> {
         let tables_version = tree.current_version().id();
         let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
         let (changed, level_0) = Default::default();
@@ -129,26 +130,26 @@ impl Compactor {
     }
 
     /// Hands a buffer to the flush thread.
-    pub(super) fn flush(&self, sealed: SealedBuffer) {
-        self.shared.lock().sealed.push_back(sealed);
+    pub(crate) fn flush(&self, sealed: SealedBuffer) {
+        self.shared.state.lock().sealed.push_back(sealed);
         self.shared.changed.notify_all();
     }
 
     /// Notes that the tables have a checkpoint of that position.
-    pub(super) fn has_checkpoint(&self, position: u64) {
-        self.shared.lock().flushed_position = position;
+    pub(crate) fn has_checkpoint(&self, position: u64) {
+        self.shared.state.lock().flushed_position = position;
     }
 
     /// The positions of the last flushed checkpoint and the last sealed one.
-    pub(super) fn checkpoints(&self) -> (u64, u64) {
-        let state = self.shared.lock();
+    pub(crate) fn checkpoints(&self) -> (u64, u64) {
+        let state = self.shared.state.lock();
         let sealed = state.sealed.iter().rev().find_map(|sealed| sealed.position);
         (state.flushed_position, sealed.unwrap_or(state.flushed_position))
     }
 
     /// Whether the flush of the newest buffer would let a compaction drop many tombstones, or much garbage.
-    pub(super) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
-        let frees_space = self.shared.lock().wants_flush;
+    pub(crate) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
+        let frees_space = self.shared.state.lock().wants_flush;
         // While compaction is behind, a flush would not lead to one.
         let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
         (frees_space && buffer.record_count() > 0)
@@ -156,36 +157,36 @@ impl Compactor {
     }
 
     /// Whether the disk and level 0 have room for a flush that no commit needs. A flush that fails ends all commits.
-    pub(super) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
-        let sealed: u64 = self.shared.lock().sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
+    pub(crate) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
+        let sealed: u64 = self.shared.state.lock().sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
             && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_UPKEEP
     }
 
     /// Returns a number that changes soon after the tables do.
-    pub(super) fn tables_version(&self) -> u64 {
-        self.shared.lock().tables_version
+    pub(crate) fn tables_version(&self) -> u64 {
+        self.shared.state.lock().tables_version
     }
 
-    pub(super) fn set_low_on_space(&self, is_low: bool) {
-        self.shared.lock().is_low_on_space = is_low;
+    pub(crate) fn set_low_on_space(&self, is_low: bool) {
+        self.shared.state.lock().is_low_on_space = is_low;
     }
 
     /// Returns how many bytes may be copied to the tables in order to free a few.
-    pub(super) fn spare_bytes(&self) -> u64 {
-        let is_low = self.shared.lock().is_low_on_space;
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        let is_low = self.shared.state.lock().is_low_on_space;
         let room = is_low.then(|| self.shared.room()).filter(|room| !room.is_level_0_full);
         // The next copy begins before the last one has freed anything.
         room.map_or(0, |room| room.free / 4)
     }
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be.
-    pub(super) fn wait_for_flush(&self) -> Result<(), StorageError> {
+    pub(crate) fn wait_for_flush(&self) -> Result<(), StorageError> {
         self.wait_until(|_, state| state.sealed.is_empty())
     }
 
     /// Waits until there is room for a write. Fails if there never will be.
-    pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
+    pub(crate) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
             has_room && state.sealed.len() < MAX_SEALED_BUFFERS
@@ -193,12 +194,12 @@ impl Compactor {
     }
 
     #[cfg(test)]
-    pub(super) fn stop_compaction(&self) {
+    pub(crate) fn stop_compaction(&self) {
         self.shared.stop_compaction("a test says so");
     }
 
     #[cfg(test)]
-    pub(super) fn wait_for_full_compaction(&self) -> Result<(), StorageError> {
+    pub(crate) fn wait_for_full_compaction(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let is_done = state.sealed.is_empty() && state.tables_version == tree.current_version().id();
             is_done && tree.tombstone_count() == 0
@@ -207,7 +208,7 @@ impl Compactor {
 
     fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
         let CompactorShared { tree, changed, .. } = &*self.shared;
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         loop {
             if let Some(failure) = &state.failure {
                 return Err(StorageError::Engine(failure.clone()));
@@ -215,14 +216,14 @@ impl Compactor {
             if condition(tree, &state) {
                 return Ok(());
             }
-            state = changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            changed.wait(&mut state);
         }
     }
 }
 
 impl Drop for Compactor {
     fn drop(&mut self) {
-        self.shared.lock().stopping = true;
+        self.shared.state.lock().stopping = true;
         self.shared.changed.notify_all();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
@@ -235,12 +236,12 @@ impl Drop for Compactor {
 impl CompactorShared {
     fn flush(&self) {
         while self.wait_for_buffer() {
-            let SealedBuffer { buffer, position } = self.lock().sealed[0].clone();
+            let SealedBuffer { buffer, position } = self.state.lock().sealed[0].clone();
             if self.attempt("write a table", move || {
                 self.write_tables(&buffer).map_err(|error| table_error(&self.tree, error))
             }) {
                 self.versions.remove_oldest_buffer();
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 state.sealed.pop_front();
                 state.flushed_position = position.unwrap_or(state.flushed_position);
                 state.may_compact = true;
@@ -262,7 +263,7 @@ impl CompactorShared {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
             tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
         }
-        let _level_0 = self.level_0.lock().unwrap_or_else(PoisonError::into_inner);
+        let _level_0 = self.level_0.lock();
         self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
     }
 
@@ -281,7 +282,7 @@ impl CompactorShared {
             });
             // The engine does not say whether it compacted anything.
             let (version, is_tight) = (self.tree.current_version().id(), self.free_bytes() < TIGHT_BYTES);
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version && !is_tight;
             self.changed.notify_all();
         }
@@ -296,7 +297,7 @@ impl CompactorShared {
         let leveled = leveled(free);
         let needed = self.space_for(&leveled);
         let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) >= free);
-        if !std::mem::replace(&mut self.lock().awaits_space, is_awaited) && is_awaited {
+        if !std::mem::replace(&mut self.state.lock().awaits_space, is_awaited) && is_awaited {
             tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
         }
         if needed.is_some() && !is_awaited {
@@ -304,15 +305,15 @@ impl CompactorShared {
         }
         let room = self.room();
         let step = table_gc.plan(tree, &versions.buffers(), room)?;
-        self.lock().wants_flush = step == Some(GcStep::Flush);
+        self.state.lock().wants_flush = step == Some(GcStep::Flush);
         // The engine keeps the garbage that a reader of older tables may see.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
         if slows_listings || step == Some(GcStep::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
-            self.lock().kept_tombstones = tree.tombstone_count();
+            self.state.lock().kept_tombstones = tree.tombstone_count();
         } else if let Some(GcStep::Rewrite(range)) = step {
-            let _level_0 = self.level_0.lock().unwrap_or_else(PoisonError::into_inner);
+            let _level_0 = self.level_0.lock();
             table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }
         Ok(())
@@ -332,7 +333,7 @@ impl CompactorShared {
     }
 
     fn room(&self) -> DiskRoom {
-        let CompactorState { is_low_on_space, awaits_space, .. } = *self.lock();
+        let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
         // Even all tables of a small tree are few enough for level 0.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
             || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
@@ -347,7 +348,7 @@ impl CompactorShared {
     /// Whether a full compaction would be due after the flush of a buffer.
     fn has_many_tombstones(&self, buffer: &WriteBuffer) -> bool {
         let tombstones = buffer.tombstone_count() + self.tree.tombstone_count();
-        let tombstones = tombstones.saturating_sub(self.lock().kept_tombstones);
+        let tombstones = tombstones.saturating_sub(self.state.lock().kept_tombstones);
         tombstones >= MIN_TOMBSTONES
             && tombstones * RECORDS_PER_TOMBSTONE >= (self.tree.approximate_len() + buffer.record_count()) as u64
             && self.tree.disk_space() <= MAX_FULL_COMPACTION_BYTES
@@ -356,20 +357,21 @@ impl CompactorShared {
     /// Ends compaction: another try would meet the same damage, and leave unfinished tables on the disk.
     fn stop_compaction(&self, problem: &str) {
         tracing::error!("a table is damaged ({problem}): compaction has stopped");
-        self.lock().is_stuck = true;
+        self.state.lock().is_stuck = true;
     }
 
     /// Waits for a sealed buffer. Returns `false` if the thread must end.
     fn wait_for_buffer(&self) -> bool {
-        let waited = self.changed.wait_while(self.lock(), |state| state.goes_on() && state.sealed.is_empty());
-        waited.unwrap_or_else(PoisonError::into_inner).goes_on()
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| state.goes_on() && state.sealed.is_empty());
+        state.goes_on()
     }
 
     /// Waits until the tables have changed, or it is time for a check. Returns `false` if the thread must end.
     fn wait_for_tables(&self) -> bool {
         let is_idle = |state: &mut CompactorState| state.goes_on() && !state.may_compact;
-        let waited = self.changed.wait_timeout_while(self.lock(), CHECK_INTERVAL, is_idle);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, is_idle, CHECK_INTERVAL);
         state.may_compact = false;
         state.goes_on() && !state.is_stuck
     }
@@ -382,14 +384,9 @@ impl CompactorShared {
             Err(_) => "it panicked".to_owned(),
         };
         tracing::error!("the storage engine failed to {what}: {problem}");
-        self.lock().failure = Some(format!("it failed to {what}: {problem}"));
+        self.state.lock().failure = Some(format!("it failed to {what}: {problem}"));
         self.changed.notify_all();
         false
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CompactorState> {
-        // A panic can't leave the state inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::engine::{CommitChanges, Engine};
-use super::read_versions::ReadVersion;
-use super::record;
 use crate::replica::{ApplyError, KeyUpdate, Op};
 use crate::storage::StorageError;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{CommitChanges, Engine};
+use crate::storage::disk::record;
 use crate::types::{ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
 /// How many ops and elements are replayed in one write, and how many bytes of values.

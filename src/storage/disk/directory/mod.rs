@@ -1,13 +1,18 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
+pub(super) mod generation;
+mod hard_links;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
-use super::{STORE, hard_links};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::STORE;
 use crate::format::FormatError;
 use crate::format::identity::{self, StoredIdentity};
 use crate::storage::files::{self, FileResult};
@@ -21,12 +26,12 @@ pub(super) const OLDEST_FORMAT: u32 = 3;
 /// the directory until then.
 pub(super) const BASE_FORMAT: u32 = 4;
 
-/// Adds [out-of-line values](super::out_of_line).
+/// Adds [out-of-line values](super::values::out_of_line).
 pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
 
 /// Adds binary values, expiries, counters and maps.
 const PROTOCOL_3_FORMAT: u32 = 6;
-/// Adds [values in files of the log](super::value_files).
+/// Adds [values in files of the log](super::values::value_files).
 pub(super) const POINTER_FORMAT: u32 = 7;
 /// Adds records of elements, and the other forms of protocol 4.
 const PROTOCOL_4_FORMAT: u32 = 8;
@@ -44,7 +49,7 @@ pub(super) const RESTORING: &str = "causeway-restoring";
 const IGNORED_NAMES: [&str; 2] = [LOCK, UNFINISHED_IDENTITY];
 
 /// A directory that this process has locked.
-pub(super) struct LockedDirectory {
+pub(crate) struct LockedDirectory {
     path: PathBuf,
     /// The content of the identity file.
     identity: Mutex<StoredIdentity>,
@@ -75,7 +80,7 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
 }
 
 /// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished
-/// restore](super::directory_builder).
+/// restore](super::rebuild::directory_builder).
 pub(super) fn reserve(path: &Path) -> Result<File, OpenError> {
     let check = || match check_empty(path) {
         Err(OpenError::Restoring { .. }) => Ok(()),
@@ -161,7 +166,7 @@ impl LockedDirectory {
 
     fn identity(&self) -> MutexGuard<'_, StoredIdentity> {
         // The value is only ever replaced as a whole.
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.identity.lock()
     }
 }
 

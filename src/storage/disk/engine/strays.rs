@@ -13,10 +13,10 @@ use crate::storage::files::{self, FileResult};
 const HIDDEN: &str = "._causeway-hid-";
 
 /// Gives the files their names back when it is dropped, also those that a killed process left hidden.
-pub(super) struct HiddenStrays([PathBuf; 2]);
+pub(crate) struct HiddenStrays([PathBuf; 2]);
 
 impl HiddenStrays {
-    pub(super) fn hide(keys: &Path) -> io::Result<Self> {
+    pub(crate) fn hide(keys: &Path) -> io::Result<Self> {
         let hidden = Self([keys.to_owned(), keys.join(TABLES)]);
         let is_version =
             |name: &OsStr| name.as_bytes().strip_prefix(b"v").map(OsStr::from_bytes).map(tables::is_number);

@@ -3,6 +3,29 @@
 //! Writes go to a write buffer in memory. When the buffer is full, the checkpoint is added as its last record and the
 //! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
 //! checkpoint names that commit.
+//!
+//! Only this folder imports lsm-tree. It uses the following beyond the documented API, so check these before an upgrade.
+//!
+//! | of lsm-tree | used for |
+//! |---|---|
+//! | `InternalValue` | flushing our own [`write_buffer`] |
+//! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
+//! | `get_version_history_lock` | deleting replaced tables early ([`compactor`]) |
+//! | `Choice` | the disk space that the next compaction needs |
+//! | `table::filter` | looking a key up in one table |
+//! | `table::block`, `Block`, `IndexBlock` | sampling the records of a table ([`survey`]) |
+//! | `merge::Merger` | rewriting some tables ([`table_gc`]) |
+//! | `checksum::ChecksummedWriter`, the names and bytes of its files | finding damage and foreign files ([`tables`], [`strays`]) |
+
+pub(super) mod compactor;
+pub(super) mod read_versions;
+pub(super) mod strays;
+mod survey;
+mod table_gc;
+mod table_runs;
+mod tables;
+pub(super) mod tree_reader;
+pub(super) mod write_buffer;
 
 use std::ops::Range;
 use std::path::Path;
@@ -13,20 +36,20 @@ use lsm_tree::config::{
     BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
     RestartIntervalPolicy,
 };
-use lsm_tree::{AbstractTree, Cache, Config, DescriptorTable, SeqNo, SequenceNumberCounter, UserValue};
+use lsm_tree::{AbstractTree, Cache, Config, DescriptorTable, SequenceNumberCounter};
+pub(super) use lsm_tree::{SeqNo, UserKey, UserValue};
 
+use self::compactor::{Compactor, SealedBuffer};
+use self::read_versions::{ReadVersion, ReadVersions};
+use self::tree_reader::{Records, TreeReader, engine_error};
+use self::write_buffer::WriteBuffer;
 use super::DiskOptions;
-use super::compactor::{Compactor, SealedBuffer};
+use super::caches::empty_ranges::EmptyRanges;
 use super::directory::LockedDirectory;
 use super::elements::gc::SweepQueue;
-use super::empty_ranges::EmptyRanges;
 use super::indexes::IndexChanges;
-use super::read_versions::{ReadVersion, ReadVersions};
 use super::record::{self, RecordKey, RecordRange};
-use super::tables;
-use super::tree_reader::{Records, TreeReader, engine_error};
-use super::value_files::{FileUsage, NewPointers, ValueFiles};
-use super::write_buffer::WriteBuffer;
+use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
 use crate::causality::Ancestry;
 use crate::format;
 use crate::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
@@ -38,7 +61,7 @@ const MAX_OPEN_FILES: usize = 256;
 /// A gap takes at most 1.2 KB.
 const MAX_ELEMENT_GAPS: usize = 8_192;
 
-pub(super) struct Engine {
+pub(crate) struct Engine {
     // Dropped first: that ends the threads that use the tree.
     pub(super) compactor: Compactor,
     pub(super) reader: Arc<TreeReader>,
@@ -57,7 +80,7 @@ pub(super) struct Engine {
 }
 
 #[derive(Default)]
-pub(super) struct CommitChanges<'a> {
+pub(crate) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
     /// In the order of their ops.
@@ -81,7 +104,7 @@ impl<'a> CommitChanges<'a> {
 }
 
 /// One write to the engine.
-pub(super) struct EngineWrite {
+pub(crate) struct EngineWrite {
     /// The state before it.
     pub(super) before: ReadVersion,
     pub(super) seqno: SeqNo,

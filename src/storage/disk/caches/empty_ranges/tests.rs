@@ -66,7 +66,7 @@ proptest! {
         store.commit(0, false);
         for (start, end, is_reverse, ago, meanwhile) in steps {
             store.list(start..end, is_reverse, ago, &meanwhile);
-            let state = store.ranges.lock();
+            let state = store.ranges.0.lock();
             prop_assert!(state.listings.is_empty());
             let ends = state.ranges.iter().map(|(start, range)| (start, &range.end));
             prop_assert!(ends.clone().zip(ends.skip(1)).all(|((_, end), (start, _))| end < start));
@@ -125,5 +125,5 @@ fn range_of_a_bulk_removal_outlasts_a_commit_of_sorted_keys() {
     let ranges = EmptyRanges::default();
     ranges.removed(0, vec![0]..vec![u8::MAX], 100_000_000);
     ranges.written(1, (1..=100).map(|key| [key]));
-    assert_eq!(ranges.lock().ranges.len(), 101);
+    assert_eq!(ranges.0.lock().ranges.len(), 101);
 }
