@@ -1,6 +1,7 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
 mod events;
+mod key_positions;
 mod libraries;
 mod pubsub;
 mod scripts;
@@ -158,19 +159,6 @@ async fn random_commands_get_the_replies_of_redis() {
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
     assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel"]);
-}
-
-#[tokio::test]
-#[ignore = "needs redis-server 7.0"]
-async fn commands_have_the_arity_and_the_key_positions_of_redis() {
-    let servers = Servers::start().await;
-    let [mut node, mut redis] = servers.clients();
-    let all = node.call("COMMAND");
-    assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
-    for ours in all.as_array().unwrap().iter().filter(|ours| ours[0] != "sentinel") {
-        let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
-        assert_eq!([0, 1, 3, 4, 5].map(|at| &ours[at]), [0, 1, 3, 4, 5].map(|at| &theirs[at]));
-    }
 }
 
 #[tokio::test]
