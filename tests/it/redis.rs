@@ -30,6 +30,7 @@ mod scripts;
 mod sentinel;
 mod server;
 mod sizes;
+mod small_collections;
 mod telemetry;
 
 use std::path::Path;

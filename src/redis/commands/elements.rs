@@ -7,10 +7,7 @@ use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::numbers::double_text;
 use crate::redis::reply::{Reply, Resp, check_size};
-use crate::types::{CollectionType, Element, KeyspaceError, Name, NameRange};
-
-/// Redis returns a collection up to this size in one step of a scan, and some programs rely on that.
-pub(super) const SMALL_COLLECTION: usize = 128;
+use crate::types::{CollectionType, Element, KeyspaceError, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order};
 
 /// A list with room for so many elements seldom has to grow.
 const USUAL_ELEMENTS: usize = 16;
@@ -70,7 +67,7 @@ pub(super) fn listed(pairs: impl Iterator<Item = [Reply; 2]>, with_values: bool,
 /// Returns all elements of a collection, unless they are too large for a reply. Without `with_values`, the values are empty.
 pub(super) fn all(call: &Call, key: &str, kind: CollectionType, with_values: bool) -> Result<Vec<Element>> {
     let wanted = |element| if with_values { element } else { Element { value: Default::default(), ..element } };
-    ElementList::of(call, call.keys.elements(key, kind, &NameRange::of(kind))?.map(|element| element.map(wanted)))
+    ElementList::of(call, call.keys.elements_in_redis_order(key, kind)?.map(|element| element.map(wanted)))
 }
 
 pub(super) fn count(call: &mut Call, kind: CollectionType) -> Result<Reply> {
@@ -110,7 +107,8 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         return Ok(Reply::array(["0".into(), Reply::Array(Vec::new())]));
     }
     let options = ScanOptions::take(call, false)?;
-    let is_small = call.keys.is_at_most(&key, kind, SMALL_COLLECTION)?;
+    // Redis returns a small collection in one step, and some programs rely on that.
+    let is_small = call.keys.is_at_most(&key, kind, MAX_SORTED_ELEMENTS)?;
     let mut range = NameRange::with_prefix(kind, &options.pattern.prefix());
     match call.server.cursors.find(cursor).and_then(|name| Name::from_bytes(&name)) {
         Some(last) if range.contains(&last) => range = range.after(last),
@@ -118,7 +116,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         _ => return Err(UNKNOWN_CURSOR),
     }
     let limits = call.server.options.limits;
-    let count = if is_small { SMALL_COLLECTION } else { options.count.min(limits.entries) };
+    let count = if is_small { MAX_SORTED_ELEMENTS } else { options.count.min(limits.entries) };
     let (mut found, mut bytes, mut last, mut cursor) = (Vec::new(), 0, None::<Name>, 0);
     for (visited, element) in call.keys.elements(&key, kind, &range)?.enumerate() {
         let element = element?;
@@ -130,8 +128,10 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
             (bytes + ELEMENT_BYTES + element.name.len() + element.value.len(), Some(element.address.clone()));
         found.extend(options.pattern.matches(&element.name).then_some(element));
     }
+    if is_small {
+        sort_in_redis_order(&mut found);
+    }
     let items = if kind == CollectionType::SortedSet {
-        found.sort_by_key(Element::score);
         Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
     } else {
         listed(found.into_iter().map(pair), kind == CollectionType::Hash, Resp::Two)

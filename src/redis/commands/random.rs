@@ -6,12 +6,14 @@ use std::ops::Bound;
 
 use itertools::Itertools;
 
-use super::elements::{self, ElementList, SMALL_COLLECTION};
+use super::elements::{self, ElementList};
 use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, within};
 use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Element, Name, NameRange};
+use crate::types::{CollectionType, Element, Name, NameRange, sort_in_redis_order};
 
+/// A choice from so many elements is uniform.
+const SMALL_COLLECTION: usize = 128;
 /// A choice ends among so many elements.
 const LEAF_ELEMENTS: usize = 16;
 /// More elements than this are taken in runs of neighbours.
@@ -33,7 +35,7 @@ pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Resu
     })
 }
 
-/// Returns `count` different elements, or all if there are fewer. A negative count allows repeats.
+/// Returns `count` different elements, or all in the order of Redis. A negative count allows repeats.
 pub(super) fn sample(call: &Call, key: &str, kind: CollectionType, count: i64) -> Result<Vec<Element>> {
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     if count < 0 && call.keys.collection(key, kind)?.is_some() {
@@ -45,7 +47,14 @@ pub(super) fn sample(call: &Call, key: &str, kind: CollectionType, count: i64) -
     } else {
         take_runs(call, key, kind, wanted, &mut list)?;
     }
-    fastrand::shuffle(&mut list.elements);
+    if count > 0 && call.keys.is_at_most(key, kind, wanted)? {
+        sort_in_redis_order(&mut list.elements);
+        if kind == CollectionType::SortedSet {
+            list.elements.reverse();
+        }
+    } else {
+        fastrand::shuffle(&mut list.elements);
+    }
     Ok(list.elements)
 }
 

@@ -9,7 +9,7 @@ use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, error};
 use crate::redis::reply::Reply;
 use crate::types::CollectionType::Set;
-use crate::types::{Element, NameRange};
+use crate::types::{Element, NameRange, sort_in_redis_order};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum SetOperation {
@@ -118,6 +118,7 @@ fn result(call: &mut Call, operation: SetOperation) -> Result<Vec<Element>> {
         let is_new = operation != SetOperation::Union || taken.insert(member.address.clone());
         if is_new { list.push(member).map(|()| true) } else { Ok(true) }
     })?;
+    sort_in_redis_order(&mut list.elements);
     Ok(list.elements)
 }
 

@@ -5,6 +5,7 @@ mod key_positions;
 mod libraries;
 mod pubsub;
 mod scripts;
+mod small_collections;
 
 use std::collections::BTreeSet;
 
@@ -68,7 +69,7 @@ fn without_negative_zero(reply: &Value) -> Value {
     }
 }
 
-/// Removes from a reply what Redis does not promise.
+/// Removes from a reply what Redis does not promise. These collections may outgrow their order; see [`small_collections`].
 fn normalized(command: &str, reply: &Value) -> Value {
     let name = name_of(command);
     let reply =

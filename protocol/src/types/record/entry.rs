@@ -14,6 +14,7 @@ use crate::causality::{Dot, SeenOps};
 const ENTRY_BYTES: usize = 64;
 const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
+const ORDINAL_BYTES: usize = 9;
 const RESET_BYTES: usize = 72;
 const PART_BYTES: usize = 88;
 const DOT_BYTES: usize = 24;
@@ -175,8 +176,10 @@ impl Entry {
 }
 
 fn sibling_bytes(value: Option<&Value>, meta: Option<&Meta>) -> usize {
-    let of_meta =
-        |meta: &Meta| META_BYTES + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len();
+    let of_meta = |meta: &Meta| {
+        let ordinal = if meta.ordinal > 0 { ORDINAL_BYTES } else { 0 };
+        META_BYTES + ordinal + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len()
+    };
     let of_value = if let Some(Value::Part(_)) = value { PART_BYTES } else { value.map_or(0, Value::stored_bytes) };
     of_value + meta.map_or(0, of_meta)
 }

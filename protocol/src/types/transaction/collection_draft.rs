@@ -20,7 +20,13 @@ pub(super) struct CollectionDraft {
 }
 
 fn element(address: &Name, change: &ElementChange) -> Option<Element> {
-    Some(Element { value: change.value.clone()?, address: address.clone(), name: change.name.clone(), resets: 0 })
+    Some(Element {
+        value: change.value.clone()?,
+        address: address.clone(),
+        name: change.name.clone(),
+        resets: 0,
+        ordinal: change.ordinal,
+    })
 }
 
 fn bytes(change: &ElementChange) -> usize {

@@ -156,6 +156,14 @@ pub struct ElementChanges {
     pub(crate) max_value_bytes: usize,
 }
 
+impl ElementChanges {
+    /// Returns the [ordinal](crate::types::Meta::ordinal) of the head afterwards.
+    pub(super) fn last_ordinal(&self) -> u64 {
+        let stored = self.continued.as_ref().map_or(0, |collection| collection.last_ordinal);
+        self.elements.values().map(|change| change.ordinal).fold(stored, u64::max)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListTrim {
     /// The stored elements outside of this range are removed. It may be empty.
@@ -171,6 +179,7 @@ pub(crate) struct ElementChange {
     pub(crate) value: Option<Arc<[u8]>>,
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
+    pub(crate) ordinal: u64,
     /// The record before the transaction; [outlined](Siblings::outlined) unless the edit is an add.
     pub(crate) stored: Siblings,
 }
