@@ -161,12 +161,13 @@ impl Replica {
         };
         self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
+            let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
             let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared, states)? else {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
-            prepared.entries.push(entry);
+            prepared.entries.push(Entry { cause, ..entry });
             prepared.before.keys.push(before);
         }
         Ok(prepared)

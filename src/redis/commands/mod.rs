@@ -36,6 +36,7 @@ use super::error::{Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
 use crate::security::auth::Scope;
+use crate::types::KeyCause;
 pub(super) use blocking::BlockedPop;
 pub(super) use server::REDIS_VERSION;
 pub(super) use table::COMMANDS;
@@ -51,6 +52,8 @@ pub(super) struct CommandSpec {
     pub(super) access: Access,
     key_positions: KeyPositions,
     flags: &'static [Flag],
+    /// Names the keyspace notification, if the effect of the command does not tell it.
+    cause: Option<KeyCause>,
     handler: Handler,
     /// The arguments, for people.
     usage: &'static str,
@@ -65,7 +68,7 @@ const fn command(
     key_positions: KeyPositions,
     handler: Handler,
 ) -> CommandSpec {
-    CommandSpec { group, name, arity, access, key_positions, flags: &[], handler, usage: "", summary: "" }
+    CommandSpec { group, name, arity, access, key_positions, flags: &[], cause: None, handler, usage: "", summary: "" }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,6 +155,10 @@ impl CommandSpec {
         Self { usage, summary, ..self }
     }
 
+    const fn causing(self, cause: KeyCause) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
     const fn with(self, flags: &'static [Flag]) -> Self {
         Self { flags, ..self }
     }
@@ -223,6 +230,7 @@ impl CommandSpec {
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
         call.check_duration()?;
+        call.keys.set_cause(self.cause);
         (self.handler)(call)
     }
 }

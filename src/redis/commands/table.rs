@@ -22,6 +22,7 @@ use super::{
 };
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::End::{First, Last};
+use crate::types::KeyCause;
 
 /// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and [flags](super::Flag).
 #[rustfmt::skip]
@@ -45,32 +46,35 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("key value [key value ...]", "Writes several values"),
     command(Strings, "msetnx", -3, Write, Pairs, strings::msetnx)
         .help("key value [key value ...]", "Writes several values if none of the keys has one"),
-    command(Strings, "append", 3, Write, OneKey, strings::append).help("key value", "Appends to the value"),
+    command(Strings, "append", 3, Write, OneKey, strings::append).help("key value", "Appends to the value")
+        .causing(KeyCause::Append),
     command(Strings, "strlen", 2, Read, OneKey, strings::strlen).help("key", "Returns the length in bytes"),
     command(Strings, "getrange", 4, Read, OneKey, strings::getrange)
         .help("key start end", "Returns a part of the value"),
     command(Strings, "substr", 4, Read, OneKey, strings::getrange).help("key start end", "Returns a part of the value"),
     command(Strings, "setrange", 4, Write, OneKey, strings::setrange)
-        .help("key offset value", "Overwrites a part of the value"),
+        .help("key offset value", "Overwrites a part of the value").causing(KeyCause::SetRange),
 
     command(Counters, "incr", 2, Write, OneKey, |call| counters::add(call, |_| Ok(1))).help("key", "Adds 1"),
     command(Counters, "decr", 2, Write, OneKey, |call| counters::add(call, |_| Ok(-1))).help("key", "Subtracts 1"),
     command(Counters, "incrby", 3, Write, OneKey, counters::incrby).help("key amount", "Adds a whole number"),
     command(Counters, "decrby", 3, Write, OneKey, counters::decrby).help("key amount", "Subtracts a whole number"),
     command(Counters, "incrbyfloat", 3, Update, OneKey, counters::incrbyfloat)
-        .help("key amount", "Adds any number, and writes the sum as a string"),
+        .help("key amount", "Adds any number, and writes the sum as a string").causing(KeyCause::IncrByFloat),
 
     command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
     command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
     command(Keys, "exists", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
     command(Keys, "touch", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
     command(Keys, "type", 2, Read, OneKey, keys::type_of).help("key", "Returns the name of the type, or none"),
-    command(Keys, "rename", 3, Update, TwoKeys, keys::rename).help("key newkey", "Moves a value and its expiry"),
+    command(Keys, "rename", 3, Update, TwoKeys, keys::rename).help("key newkey", "Moves a value and its expiry")
+        .causing(KeyCause::Rename),
     command(Keys, "renamenx", 3, Update, TwoKeys, keys::renamenx)
-        .help("key newkey", "Renames if the new key has no value"),
+        .help("key newkey", "Renames if the new key has no value").causing(KeyCause::Rename),
     command(Keys, "copy", -3, Update, TwoKeys, keys::copy)
-        .help("key newkey [DB index] [REPLACE]", "Copies a value and its expiry"),
-    command(Keys, "move", 3, Update, OneKey, keys::move_to).help("key index", "Moves a key to another database"),
+        .help("key newkey [DB index] [REPLACE]", "Copies a value and its expiry").causing(KeyCause::Copy),
+    command(Keys, "move", 3, Update, OneKey, keys::move_to).help("key index", "Moves a key to another database")
+        .causing(KeyCause::Move),
 
     command(Expiry, "expire", -3, Write, OneKey, |call| expiry::set_end(call, SECONDS))
         .help("key seconds [NX|XX|GT|LT]", "Sets the time to live"),
@@ -113,14 +117,14 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("key field [field ...]", "Deletes fields"),
     command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number"),
     command(Hashes, "hincrbyfloat", 4, Update, OneKey, hashes::hincrbyfloat)
-        .help("key field amount", "Adds any number, and writes the sum"),
+        .help("key field amount", "Adds any number, and writes the sum").causing(KeyCause::HIncrByFloat),
 
     command(Sets, "sadd", -3, Write, OneKey, sets::sadd).help("key member [member ...]", "Adds members"),
     command(Sets, "srem", -3, Write, OneKey, |call| elements::remove(call, Set))
         .help("key member [member ...]", "Removes members"),
     command(Sets, "smove", 4, Update, TwoKeys, sets::smove).help("key newkey member", "Moves a member to another set"),
     command(Sets, "spop", -2, Update, OneKey, sets::spop)
-        .help("key [count]", "Removes random members, and returns them"),
+        .help("key [count]", "Removes random members, and returns them").causing(KeyCause::SPop),
     command(Sets, "scard", 2, Read, OneKey, |call| elements::count(call, Set)).help("key", "Counts the members"),
     command(Sets, "sismember", 3, Read, OneKey, |call| elements::contains(call, Set))
         .help("key member", "Tells whether the set has a member"),
@@ -139,11 +143,11 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Sets, "sintercard", -3, Scan, Counted(0), sets::sintercard)
         .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have"),
     command(Sets, "sinterstore", -3, Update, AllKeys, |call| sets::store_combined(call, Intersection))
-        .help("newkey key [key ...]", "Writes the result of SINTER"),
+        .help("newkey key [key ...]", "Writes the result of SINTER").causing(KeyCause::SInterStore),
     command(Sets, "sunionstore", -3, Update, AllKeys, |call| sets::store_combined(call, Union))
-        .help("newkey key [key ...]", "Writes the result of SUNION"),
+        .help("newkey key [key ...]", "Writes the result of SUNION").causing(KeyCause::SUnionStore),
     command(Sets, "sdiffstore", -3, Update, AllKeys, |call| sets::store_combined(call, Difference))
-        .help("newkey key [key ...]", "Writes the result of SDIFF"),
+        .help("newkey key [key ...]", "Writes the result of SDIFF").causing(KeyCause::SDiffStore),
 
     command(SortedSets, "zadd", -4, Write, OneKey, |call| sorted_sets::add(call, false))
         .help("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Writes members with their scores"),
@@ -152,11 +156,11 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(SortedSets, "zrem", -3, Write, OneKey, |call| elements::remove(call, SortedSet))
         .help("key member [member ...]", "Removes members"),
     command(SortedSets, "zremrangebyrank", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Rank))
-        .help("key start stop", "Removes the members between two ranks"),
+        .help("key start stop", "Removes the members between two ranks").causing(KeyCause::ZRemRangeByRank),
     command(SortedSets, "zremrangebyscore", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Score))
-        .help("key min max", "Removes the members between two scores"),
+        .help("key min max", "Removes the members between two scores").causing(KeyCause::ZRemRangeByScore),
     command(SortedSets, "zremrangebylex", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Name))
-        .help("key min max", "Removes the members between two names"),
+        .help("key min max", "Removes the members between two names").causing(KeyCause::ZRemRangeByLex),
     command(SortedSets, "zpopmin", -2, Update, OneKey, |call| sorted_sets::pop(call, First))
         .help("key [count]", "Takes the members with the lowest scores"),
     command(SortedSets, "zpopmax", -2, Update, OneKey, |call| sorted_sets::pop(call, Last))
@@ -198,7 +202,8 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         |call| sorted_sets::range(call, Some((RangeBy::Name, Last))))
         .help("key max min [LIMIT offset count]", "Like ZRANGE with BYLEX and REV"),
     command(SortedSets, "zrangestore", -5, Update, TwoKeys, sorted_sets::zrangestore)
-        .help("newkey key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Writes the result of ZRANGE"),
+        .help("newkey key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Writes the result of ZRANGE")
+        .causing(KeyCause::ZRangeStore),
     command(SortedSets, "zrandmember", -2, Read, OneKey, |call| random::names(call, SortedSet, "withscores"))
         .help("key [count [WITHSCORES]]", "Returns random members"),
     command(SortedSets, "zscan", -3, Scan, OneKey, |call| elements::scan(call, SortedSet))
@@ -217,14 +222,14 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(SortedSets, "zinterstore", -4, Update, KeyAndCounted,
         |call| combinations::combine(call, Intersection, Output::Store))
         .help("newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]",
-            "Writes the result of ZINTER"),
+            "Writes the result of ZINTER").causing(KeyCause::ZInterStore),
     command(SortedSets, "zunionstore", -4, Update, KeyAndCounted,
         |call| combinations::combine(call, Union, Output::Store))
         .help("newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]",
-            "Writes the result of ZUNION"),
+            "Writes the result of ZUNION").causing(KeyCause::ZUnionStore),
     command(SortedSets, "zdiffstore", -4, Update, KeyAndCounted,
         |call| combinations::combine(call, Difference, Output::Store))
-        .help("newkey numkeys key [key ...]", "Writes the result of ZDIFF"),
+        .help("newkey numkeys key [key ...]", "Writes the result of ZDIFF").causing(KeyCause::ZDiffStore),
 
     command(Lists, "lpush", -3, Write, OneKey, |call| lists::push(call, First, true))
         .help("key element [element ...]", "Adds elements before the first"),
@@ -273,9 +278,9 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Scans, "dbsize", 1, Scan, NoKeys, scans::dbsize).help("", "Returns the number of keys").with(&[CountsKeys]),
     command(Scans, "randomkey", 1, Scan, NoKeys, scans::randomkey).help("", "Returns one of the first 1,000 keys"),
     command(Scans, "flushdb", -1, Write, NoKeys, |call| scans::flush(call, Some(call.session.database)))
-        .help("[ASYNC|SYNC]", "Deletes the keys of the database"),
+        .help("[ASYNC|SYNC]", "Deletes the keys of the database").causing(KeyCause::Flush),
     command(Scans, "flushall", -1, Write, NoKeys, |call| scans::flush(call, None))
-        .help("[ASYNC|SYNC]", "Deletes all keys"),
+        .help("[ASYNC|SYNC]", "Deletes all keys").causing(KeyCause::Flush),
 
     command(Transactions, "multi", 1, Keyless, NoKeys, transactions::multi)
         .help("", "Begins to queue commands").with(&[Begins]),

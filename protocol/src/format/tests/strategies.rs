@@ -196,6 +196,7 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
                 meta,
                 elements,
                 removals: removals.take().into_iter().collect(),
+                cause: crate::types::KeyCause::of_number(hlc as u8),
             }
         });
         let op = Op { parents, deps, trace, idempotency_key, ..Op::new(dot, Hlc(hlc), entries.collect()) };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::address::{End, Key, Name};
 use super::data_type::{CollectionType, MinProtocol};
 use super::expiry::Expiry;
+use super::key_cause::KeyCause;
 use super::meta::Meta;
 use super::value::Value;
 use crate::causality::{Dot, SeenOps};
@@ -36,6 +37,7 @@ pub struct Entry {
     pub elements: Vec<ElementEntry>,
     /// At most one for each type.
     pub removals: Vec<BulkRemoval>,
+    pub cause: Option<KeyCause>,
 }
 
 /// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
@@ -111,6 +113,7 @@ impl Entry {
             meta: None,
             elements: Vec::new(),
             removals: Vec::new(),
+            cause: None,
         }
     }
 
@@ -159,7 +162,7 @@ impl Entry {
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        if !self.removals.is_empty() {
+        if !self.removals.is_empty() || self.cause.is_some() {
             return MinProtocol::V5;
         }
         let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);

@@ -1,5 +1,6 @@
 //! A key as the commands of a transaction see it.
 
+use super::causes::DraftSource;
 use super::collection_draft::CollectionDraft;
 use crate::types::record::{DataType, Number};
 use crate::types::view::{Collection, ShownValue};
@@ -50,6 +51,7 @@ pub(super) struct Draft {
     pub(super) edit: Edit,
     /// What the draft adds to the size of the op.
     pub(super) bytes: usize,
+    pub(super) source: DraftSource,
 }
 
 /// What commands did to a key, besides changing its expiry.

@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use super::causes::in_order_of_commands;
 use super::draft::{Draft, Edit, Item, Outline};
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
-use crate::types::record::{Expiry, Key, KeyStates, Message, Siblings, Ttl, Value};
+use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl, Value};
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
@@ -35,7 +36,9 @@ pub struct Keyspace<'a> {
     pub(super) positions: u32,
     /// How many more elements of lists and sorted sets the commands may walk over.
     pub(super) steps: Cell<u64>,
-    drafts: BTreeMap<Key, Draft>,
+    pub(super) drafts: BTreeMap<Key, Draft>,
+    /// That of the present command.
+    pub(super) cause: Option<KeyCause>,
     messages: Vec<Message>,
     /// The size of the op that the drafts and the messages will become.
     bytes: usize,
@@ -55,6 +58,7 @@ impl<'a> Keyspace<'a> {
             positions: 0,
             steps: Cell::new(u64::MAX),
             drafts: BTreeMap::new(),
+            cause: None,
             messages: Vec::new(),
             bytes: 0,
             deleted_records: 0,
@@ -256,7 +260,7 @@ impl<'a> Keyspace<'a> {
             (Edit::Nothing, _) | (_, None) => 0,
             (_, Some(item)) => item.value.size(),
         };
-        let draft = Draft { item, edit, bytes: key.len() + written };
+        let draft = Draft { item, edit, bytes: key.len() + written, source: self.source_of(key) };
         self.bytes += draft.bytes;
         self.bytes -= self.drafts.insert(key.into(), draft).map_or(0, |earlier| earlier.bytes);
         self.check_op()
@@ -283,14 +287,14 @@ impl<'a> Keyspace<'a> {
 
     pub fn into_changes(mut self) -> Result<Vec<(Key, Change)>> {
         let mut changes = Vec::with_capacity(self.drafts.len());
-        for (key, draft) in std::mem::take(&mut self.drafts) {
-            let change = self.change(&key, draft)?;
+        for (key, draft) in in_order_of_commands(std::mem::take(&mut self.drafts)) {
+            let change = self.change_with_cause(&key, draft)?;
             changes.push((key, change));
         }
         Ok(changes)
     }
 
-    fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
+    pub(super) fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
         Ok(match (edit, item) {
             (Edit::Elements(draft), item) => Change::Elements(draft.changes.into(), item.map(|item| item.expiry)),
             (_, None) => Change::Delete,

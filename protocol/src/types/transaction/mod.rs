@@ -4,6 +4,7 @@
 //! [`keyspace`] has the commands that work on all types, and [`elements`] those for all collections. The file of each type has
 //! its own.
 
+mod causes;
 mod collection_draft;
 mod counter;
 mod draft;

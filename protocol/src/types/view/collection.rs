@@ -207,7 +207,7 @@ impl Collection {
         record.iter().filter(|sibling| self.shows(sibling)).map(|sibling| sibling.meta().ordinal).min().unwrap_or(0)
     }
 
-    fn score(&self, record: &Siblings) -> Option<Score> {
+    pub(super) fn score(&self, record: &Siblings) -> Option<Score> {
         scores::score(record, |sibling| self.shows(sibling))
     }
 
