@@ -53,7 +53,7 @@ fn only_id_and_peers_are_required() {
     assert_eq!(config.data_dir, PathBuf::from("causeway-data/0"));
     assert_eq!(config.log_format, LogFormat::Json);
     let limits =
-        Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 100_000, siblings: 64 };
+        Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 250_000, siblings: 64 };
     assert_eq!(config.limits, limits);
     let replication = Replication {
         forward_after_ms: 500,

@@ -59,7 +59,7 @@ pub use roles::{Directory, Primary};
 pub use service::ServiceState;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
-pub use transaction::KeyReader;
+pub use transaction::{KeyReader, TransactionOp};
 pub use versions::OlderPeer;
 pub use waiters::Waiter;
 pub use waiting::{NotReached, OriginGap};

@@ -135,8 +135,9 @@ impl Owner {
             Command::Transaction(decide, mut waiting) => {
                 self.update_writable();
                 let now = self.now();
-                if let Some(write) = decide(self.replica.staged_state(now), &mut waiting.permit) {
+                if let Some((write, staged)) = decide(self.replica.staged_state(now), &mut waiting.permit) {
                     self.write(now, write, waiting);
+                    let _ = staged.send(Instant::now());
                 }
             }
             Command::Push(push, waiting) => {

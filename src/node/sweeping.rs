@@ -12,8 +12,9 @@ use crate::types::MinProtocol;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// With at most so many sweeps, the task pauses after each step for as long as that took. With more, it must catch up.
+/// With at most so many sweeps, the task pauses after each step for a multiple of its time. With more, it must catch up.
 const FEW_SWEEPS: usize = 4;
+const PAUSE_FACTOR: u32 = 4;
 
 impl NodeHandle {
     /// Never returns.
@@ -29,7 +30,7 @@ impl NodeHandle {
             is_failing = matches!(step, Ok(Err(_)));
             match step {
                 Ok(Ok(true)) if self.shared.storage.disk().sweeps() > FEW_SWEEPS => {}
-                Ok(Ok(true)) => sleep(began.elapsed().min(CHECK_INTERVAL)).await,
+                Ok(Ok(true)) => sleep((PAUSE_FACTOR * began.elapsed()).min(CHECK_INTERVAL)).await,
                 _ => sleep(CHECK_INTERVAL).await,
             }
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{Instrument, Span};
@@ -38,6 +39,8 @@ pub(super) struct Sender {
     stuck_timeout: Duration,
     /// Whether it was logged that the peer can't take a state.
     is_refusal_logged: bool,
+    /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
+    oversized: Option<Dot>,
 }
 
 /// A push, ready to be sent.
@@ -70,6 +73,7 @@ impl Sender {
             pace,
             stuck_timeout,
             is_refusal_logged,
+            oversized: None,
         }
     }
 
@@ -92,7 +96,10 @@ impl Sender {
         }
     }
 
-    async fn carry_out(&mut self, order: SendOrder) {
+    async fn carry_out(&mut self, mut order: SendOrder) {
+        if let Some(Dot { origin, counter }) = self.oversized {
+            order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
+        }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
             self.give_up("another node has this address");
@@ -137,6 +144,9 @@ impl Sender {
                 let outcome = self.transport.push(body).instrument(span.clone()).await;
                 if !ops.is_empty() {
                     self.adapt(outcome.as_ref().err());
+                }
+                if let Err(PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _)) = outcome {
+                    self.oversized = ops.first().map(|range| range.origin.dot(range.last));
                 }
                 let about = if ops.is_empty() && outcome.is_err() { wanted } else { ops.clone() };
                 (about, ops.iter().map(|range| range.origin.dot(range.last)).collect(), outcome)
@@ -232,6 +242,7 @@ impl Sender {
 
     fn end_transfer(&mut self) {
         self.transfer = None;
+        self.oversized = None;
         self.handle.set_transfer_progress(self.link, None);
     }
 

@@ -21,6 +21,9 @@ use crate::replica::PushAnswer;
 /// How often the peer's network is probed while the peer works on an answer.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
+/// A peer gets more time to answer a large push. Otherwise it would get the push again while it still applies it.
+const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
+
 /// Reaches one peer over one connection at a time.
 pub(super) struct Transport {
     url: String,
@@ -51,7 +54,8 @@ impl Transport {
 
     /// Sends one push and waits for its answer.
     pub(super) async fn push(&mut self, body: Vec<u8>) -> Result<PushAnswer, PushFailure> {
-        self.exchange(CALL, body.into(), self.progress_timeout, message::decode_answer).await
+        let patience = self.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
+        self.exchange(CALL, body.into(), patience, message::decode_answer).await
     }
 
     /// Sends one chunk of a state and waits for its answer.

@@ -3,7 +3,9 @@
 mod access;
 mod blocking;
 pub(crate) mod busy_client;
+mod capped_node;
 pub(crate) mod client;
+mod cliffs;
 mod cluster;
 pub(crate) mod collections;
 mod collisions;
@@ -20,6 +22,7 @@ mod generator;
 mod http;
 mod info;
 mod key_names;
+mod limit_refusals;
 mod limiters;
 mod node;
 mod ordered;
@@ -31,6 +34,7 @@ mod sentinel;
 mod server;
 mod sizes;
 mod small_collections;
+mod stalls;
 mod telemetry;
 
 use std::path::Path;

@@ -23,6 +23,7 @@ mod sentinel;
 mod server;
 mod session;
 mod sets;
+mod slowlog;
 mod sorted_sets;
 mod strings;
 mod table;
@@ -32,7 +33,7 @@ use std::sync::LazyLock;
 
 use self::key_positions::KeyPositions;
 use super::call::Call;
-use super::error::{Result, coded, shown, wrong_arity};
+use super::error::{CommandError, Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
 use crate::security::auth::Scope;
@@ -229,9 +230,15 @@ impl CommandSpec {
             return Err(coded("NOAUTH", "Authentication required."));
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
-        call.check_duration()?;
+        call.keys.step(0)?;
         call.keys.set_cause(self.cause);
-        (self.handler)(call)
+        let args = call.args.clone();
+        (self.handler)(call).map_err(|error| self.blame(error, args))
+    }
+
+    /// Names this command and its first key in a refusal by a limit.
+    pub(super) fn blame(&self, error: CommandError, args: Words) -> CommandError {
+        error.of_command(self.name, self.keys(args).next())
     }
 }
 

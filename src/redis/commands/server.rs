@@ -4,7 +4,7 @@
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::redis::reply::{Reply, check_size};
+use crate::redis::reply::Reply;
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
 pub(in crate::redis) const REDIS_VERSION: &str = "7.0.0";
@@ -39,7 +39,7 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
     if subcommand.eq_ignore_ascii_case(b"getkeys") && call.args.len() >= 2 {
         return getkeys(call);
     }
-    check_size(call.args.len() * DESCRIPTION_BYTES, call.server.options.limits.answer_bytes)?;
+    call.turn.check_reply(call.args.len() * DESCRIPTION_BYTES)?;
     let named: Vec<_> = match call.args.len() {
         0 => COMMANDS.iter().map(Some).collect(),
         _ => call.args.clone().map(find).collect(),

@@ -18,7 +18,8 @@ use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::sorted_sets::RangeBy;
 use super::{
     CommandSpec, client, combinations, command, config, counters, elements, expiry, hashes, info, keys, lists, ordered,
-    pubsub, random, replication, scans, scripting, sentinel, server, session, sets, sorted_sets, strings, transactions,
+    pubsub, random, replication, scans, scripting, sentinel, server, session, sets, slowlog, sorted_sets, strings,
+    transactions,
 };
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::End::{First, Last};
@@ -333,8 +334,9 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("[user] token", "Authenticates with a client token"),
     command(Connection, "select", 2, Keyless, NoKeys, session::select).help("index", "Chooses a database from 0 to 15"),
     command(Connection, "client", -2, Keyless, NoKeys, client::client)
-        .help("ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value",
-            "Describes connections, or names this one").with(&[NotInScripts]),
+        .help("ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value|REPLY ON|OFF|SKIP|\
+            KILL filter value ...|UNBLOCK id [TIMEOUT|ERROR]",
+            "Describes, sets up or ends connections").with(&[NotInScripts]),
     command(Connection, "ping", -1, Keyless, NoKeys, session::ping).help("[message]", "Returns PONG or the message"),
     command(Connection, "echo", 2, Keyless, NoKeys, session::echo).help("message", "Returns the message"),
     command(Connection, "reset", 1, Open, NoKeys, session::reset)
@@ -343,8 +345,8 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
 
     command(Server, "info", -1, Keyless, NoKeys, info::info).help("[section ...]", "Describes the node"),
     command(Server, "config", -2, Keyless, NoKeys, config::config)
-        .help("GET pattern [pattern ...]|SET notify-keyspace-events flags",
-            "Returns settings, or chooses the keyspace notifications").with(&[Alone, NotInScripts]),
+        .help("GET pattern [pattern ...]|SET name value [name value ...]",
+            "Returns or changes settings").with(&[Alone, NotInScripts]),
     command(Server, "command", -1, Keyless, NoKeys, server::command)
         .help("[COUNT|LIST|GETKEYS name arg [arg ...]|INFO [name ...]|DOCS [name ...]]", "Describes the commands"),
     command(Server, "readonly", 1, Keyless, NoKeys, server::readonly)
@@ -354,5 +356,7 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)
         .help("GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
             "Finds the node for the name nearest or primary").with(&[NotInScripts]),
+    command(Server, "slowlog", -2, Keyless, NoKeys, slowlog::slowlog)
+        .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone]),
     command(Server, "time", 1, Keyless, NoKeys, server::time).help("", "Returns cluster time"),
 ];

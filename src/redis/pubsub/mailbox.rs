@@ -82,7 +82,7 @@ impl Mailbox {
 
     /// Takes the next few KiB of the runs up to a number, encoded. They may end in the middle of a message.
     pub(super) fn take(&self, through: u64, resp: Resp) -> Vec<u8> {
-        let (mut guard, mut output) = (self.content.lock(), ReplyBuffer::new(usize::MAX));
+        let (mut guard, mut output) = (self.content.lock(), ReplyBuffer::new());
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
         let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
         while has_room(&output)
@@ -117,7 +117,7 @@ impl Mailbox {
 impl Delivery {
     /// Returns the bytes before each payload.
     fn head(&self, resp: Resp) -> Vec<u8> {
-        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new(usize::MAX));
+        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new());
         let topic = if self.pattern.is_some() { Topic::Pattern } else { Topic::of(first) };
         head.begin_push(3 + usize::from(self.pattern.is_some()), resp);
         head.string(b'$', [b"message".as_slice(), b"pmessage", b"smessage"][topic as usize]);

@@ -1,5 +1,6 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
+mod connections;
 mod events;
 mod key_positions;
 mod libraries;

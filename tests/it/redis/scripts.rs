@@ -22,7 +22,7 @@ impl Client {
 
     /// Returns the command that runs the script, for a pipeline.
     #[track_caller]
-    fn loaded(&mut self, source: &str) -> String {
+    pub(super) fn loaded(&mut self, source: &str) -> String {
         let sha = self.ask(&[b"SCRIPT", b"LOAD", source.as_bytes()]);
         assert!(sha.as_str().is_some_and(|sha| sha.len() == 40), "{sha}");
         format!("EVALSHA {} 0", sha.as_str().unwrap())

@@ -2,6 +2,7 @@
 
 use super::causes::DraftSource;
 use super::collection_draft::CollectionDraft;
+use super::meter::OpSize;
 use crate::types::record::{DataType, Number};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ExpiryChange, Restart};
@@ -50,7 +51,7 @@ pub(super) struct Draft {
     pub(super) item: Option<Item>,
     pub(super) edit: Edit,
     /// What the draft adds to the size of the op.
-    pub(super) bytes: usize,
+    pub(super) size: OpSize,
     pub(super) source: DraftSource,
 }
 

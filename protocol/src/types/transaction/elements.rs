@@ -6,8 +6,8 @@ use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Cause, CollectionType, End, MinProtocol, Name, NameRange, Siblings};
-use crate::types::view::{Collection, Element, ShownValue};
+use crate::types::record::{Cause, CollectionType, End, MinProtocol, Name, NameRange, Siblings, Unreadable};
+use crate::types::view::{Collection, Element, ShownValue, Walk};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
 pub(super) type Elements<'a> = Box<dyn Iterator<Item = Result<Element>> + 'a>;
@@ -91,7 +91,9 @@ impl Keyspace<'_> {
             stored = draft.changes.continued.as_ref().filter(|_| !draft.has_trimmed(&address));
         }
         let Some(collection) = stored else { return Ok(None) };
-        Ok(collection.get(key, self.records, name)?)
+        let value = collection.get(key, self.records, name)?;
+        self.step(value.as_deref().map_or(0, <[u8]>::len))?;
+        Ok(value)
     }
 
     /// Iterates over the elements in a range of this type.
@@ -99,14 +101,19 @@ impl Keyspace<'_> {
         let item = self.collection(key, kind)?;
         Ok(match (item.as_ref().and_then(Item::collection), self.edit_of(key)) {
             (None, _) => Box::new(std::iter::empty()),
-            (Some(_), Edit::Elements(draft)) => {
-                Box::new(draft.walk(key, self.records, range).filter_map(|record| match record {
-                    Ok((_, element)) => element.map(Ok),
-                    Err(error) => Some(Err(error.into())),
-                }))
-            }
-            (Some(stored), _) => Box::new(stored.elements(key, self.records, range).map(|element| Ok(element?))),
+            (Some(_), Edit::Elements(draft)) => Box::new(self.metered(draft.walk(key, self.records, range))),
+            (Some(stored), _) => Box::new(self.metered(stored.walk(key, self.records, range)).take(stored.most())),
         })
+    }
+
+    /// Iterates over the elements of a walk, and counts a step for each record, also for a hidden one.
+    fn metered<'w>(&'w self, walk: Walk<'w>) -> impl Iterator<Item = Result<Element>> + 'w {
+        let step = |record: Result<(Name, Option<Element>), Unreadable>| {
+            let (_, element) = record?;
+            self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
+            Ok(element)
+        };
+        walk.map(step).filter_map(Result::transpose)
     }
 
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.

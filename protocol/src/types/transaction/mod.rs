@@ -12,6 +12,7 @@ mod elements;
 mod keyspace;
 mod limits;
 mod list;
+mod meter;
 mod redis_order;
 mod sorted_set;
 mod span;
@@ -19,6 +20,7 @@ mod string;
 
 pub use draft::{Item, Outline};
 pub use keyspace::{KeyVersion, Keyspace, Lookups};
-pub use limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings};
+pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings};
+pub use meter::{OpSize, Supervisor};
 pub use redis_order::{MAX_SORTED_ELEMENTS, sort_in_redis_order};
 pub use span::Span;

@@ -8,7 +8,7 @@ use std::ops::{Bound, Range};
 
 use super::elements::Elements;
 use super::keyspace::Keyspace;
-use super::limits::{KeyspaceError, Result};
+use super::limits::Result;
 use crate::types::record::CollectionType::{self, SortedSet};
 use crate::types::record::{End, Name, NameRange, Score};
 use crate::types::view::Element;
@@ -149,11 +149,7 @@ impl Keyspace<'_> {
         let Span { kind, is_by_score, .. } = *span;
         let whole = if is_by_score { NameRange::in_order(kind) } else { NameRange::of(kind) };
         let (range, is_exact) = whole.read_from(from).between(&span.start, span.end.as_deref());
-        let step = |element| {
-            self.steps.set(self.steps.get().checked_sub(1).ok_or(KeyspaceError::LongWalk)?);
-            element
-        };
-        let mut elements: Elements<'_> = Box::new(self.elements(key, kind, &range)?.map(step));
+        let mut elements = self.elements(key, kind, &range)?;
         if kind == SortedSet {
             elements = Box::new(TieSorter {
                 elements: elements.peekable(),

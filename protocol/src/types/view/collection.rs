@@ -112,9 +112,13 @@ impl Collection {
         records: &'a dyn KeyStates,
         range: &NameRange,
     ) -> impl Iterator<Item = Result<Element, Unreadable>> + use<'a> {
-        // After the last element, a store may have many deleted records to skip.
-        let most = self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
-        self.walk(key, records, range).filter_map(|record| record.map(|(_, element)| element).transpose()).take(most)
+        let walk = self.walk(key, records, range);
+        walk.filter_map(|record| record.map(|(_, element)| element).transpose()).take(self.most())
+    }
+
+    /// Returns after how many elements a walk can end. After the last one, a store may have many deleted records to skip.
+    pub(crate) fn most(&self) -> usize {
+        self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {

@@ -181,7 +181,7 @@ async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     const CLIENTS: usize = 200;
     /// Two scripts, the cache, the idle interpreters and the connections; and as much for what the allocator keeps.
     const MAX_GROWTH: usize = 2 * 48 * MIB;
-    let (cluster, ports) = cluster(&[]).await;
+    let (cluster, ports) = cluster(&[(TIME, "1000"), (MEMORY, "12582912")]).await;
     let (mut client, mut peer) = (Client::connect(ports[0]), Client::connect(ports[1]));
     client.call(&format!("SET large {}", "v".repeat(MIB)));
     let hostile = BOMBS.into_iter().chain(RECURSIONS).map(|script| client.loaded(script)).collect::<Vec<_>>();
