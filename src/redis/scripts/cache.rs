@@ -1,7 +1,12 @@
 //! Compiled scripts, by the SHA-1 of their text.
+//!
+//! A client that has sent `SCRIPT LOAD` may rely on `EVALSHA`, also in a transaction, where it can't repair a `NOSCRIPT`. So
+//! these scripts are *pinned*: only `SCRIPT FLUSH` drops them. The scripts of `EVAL` are *evictable*.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use parking_lot::RwLock;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -10,7 +15,7 @@ use super::counters::IncrementedKeys;
 use super::libraries::compiler;
 use crate::redis::error::{Result, error, shown};
 
-const CACHE_BYTES: usize = 4 << 20;
+const EVICTABLE_BYTES: usize = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
 
@@ -52,6 +57,10 @@ impl Script {
         })?;
         Ok(Self { sha, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
     }
+
+    fn memory_bytes(&self) -> usize {
+        ENTRY_BYTES + self.bytecode.len()
+    }
 }
 
 fn declares_writes(shebang: &str) -> Result<bool> {
@@ -78,42 +87,71 @@ struct ScriptWeigher;
 
 impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
     fn weight(&self, _: &Sha, script: &Arc<Script>) -> u64 {
-        (ENTRY_BYTES + script.bytecode.len()) as u64
+        script.memory_bytes() as u64
     }
 }
 
-/// When it is full, it first drops scripts that were not used again.
-pub(in crate::redis) struct ScriptCache(Cache<Sha, Arc<Script>, ScriptWeigher>);
+#[derive(Default)]
+struct PinnedScripts {
+    scripts: HashMap<Sha, Arc<Script>, foldhash::fast::RandomState>,
+    memory_bytes: usize,
+}
+
+pub(in crate::redis) struct ScriptCache {
+    pinned: RwLock<PinnedScripts>,
+    /// When it is full, it first drops scripts that were not used again.
+    evictable: Cache<Sha, Arc<Script>, ScriptWeigher>,
+}
 
 impl Default for ScriptCache {
     fn default() -> Self {
         // With one shard, the largest script fits.
         let mut options = OptionsBuilder::new();
-        options.shards(1).estimated_items_capacity(1_024).weight_capacity(CACHE_BYTES as u64);
+        options.shards(1).estimated_items_capacity(1_024).weight_capacity(EVICTABLE_BYTES as u64);
         let options = options.build().expect("the options are valid");
-        Self(Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default()))
+        let evictable =
+            Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default());
+        Self { pinned: RwLock::default(), evictable }
     }
 }
 
 impl ScriptCache {
     /// Takes the digits in any letter case.
     pub(in crate::redis) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
-        self.0.get(&Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase()))
+        let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
+        let pinned = self.pinned.read();
+        pinned.scripts.get(&sha).cloned().or_else(|| self.evictable.get(&sha))
     }
 
     pub(super) fn insert(&self, script: Arc<Script>) {
-        self.0.insert(script.sha, script);
+        self.evictable.insert(script.sha, script);
+    }
+
+    /// Returns false if the pinned scripts would take more than `max_bytes`.
+    pub(super) fn try_pin(&self, script: &Arc<Script>, max_bytes: usize) -> bool {
+        let mut pinned = self.pinned.write();
+        if pinned.scripts.contains_key(&script.sha) {
+            return true;
+        }
+        if pinned.memory_bytes + script.memory_bytes() > max_bytes {
+            return false;
+        }
+        pinned.memory_bytes += script.memory_bytes();
+        pinned.scripts.insert(script.sha, script.clone());
+        self.evictable.remove(&script.sha);
+        true
     }
 
     pub(in crate::redis) fn clear(&self) {
-        self.0.clear();
+        *self.pinned.write() = PinnedScripts::default();
+        self.evictable.clear();
     }
 
     pub(in crate::redis) fn count(&self) -> usize {
-        self.0.len()
+        self.pinned.read().scripts.len() + self.evictable.len()
     }
 
     pub(in crate::redis) fn memory_bytes(&self) -> u64 {
-        self.0.weight()
+        self.pinned.read().memory_bytes as u64 + self.evictable.weight()
     }
 }

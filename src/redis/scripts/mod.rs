@@ -18,6 +18,7 @@ mod counters;
 mod interpreter;
 pub mod libraries;
 mod limits;
+mod loading;
 mod run;
 mod steps;
 mod thread;
@@ -25,7 +26,8 @@ mod thread;
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::run::{load, run};
+pub(super) use self::loading::{load, load_and_pin};
+pub(super) use self::run::run;
 use self::thread::ScriptThread;
 
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,10 @@
 //! One run of a script, and the commands that it calls.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::cache::{Script, sha_of};
+use super::cache::Script;
 use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
@@ -16,31 +15,6 @@ use crate::redis::error::{CommandError, Need, Reach, Result, error, over_limit, 
 use crate::redis::framing::RawCommand;
 use crate::redis::limits::RESULT_SETTING;
 use crate::redis::reply::{Reply, Resp};
-
-/// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
-const MAX_SOURCE_BYTES: usize = 64 << 10;
-/// A longer script needs a long turn to be compiled.
-const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
-
-/// Returns the script with this text, and adds it to the cache.
-pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
-    if source.len() > MAX_SOURCE_BYTES {
-        return Err(format!("over the limit of {MAX_SOURCE_BYTES} bytes in a script").into());
-    }
-    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
-    if let Some(script) = cache.find(&sha) {
-        return Ok(script);
-    }
-    if source.len() > MAX_TRIAL_SOURCE_BYTES {
-        call.turn.require_long()?;
-    }
-    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
-        return Err(past_limit(call, StopReason::Time));
-    }
-    let script = Arc::new(Script::compile(sha, source)?);
-    cache.insert(script.clone());
-    Ok(script)
-}
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
 pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
@@ -81,7 +55,7 @@ pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_re
 }
 
 /// In a trial, each limit only asks for a long turn. So a script passes a limit once, even if its batch runs several times.
-fn past_limit(call: &Call, reason: StopReason) -> CommandError {
+pub(super) fn past_limit(call: &Call, reason: StopReason) -> CommandError {
     if let Err(shortage) = call.turn.require_long() {
         return shortage;
     }

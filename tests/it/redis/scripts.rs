@@ -1,5 +1,6 @@
 //! Lua scripts. `differential/scripts.rs` compares their conversions and errors with those of Redis.
 
+mod cache;
 pub(super) mod libraries;
 mod limits;
 

@@ -94,7 +94,10 @@ async fn garbage_does_not_count_as_memory() {
 async fn a_client_that_asks_for_the_debugger_writes_nothing() {
     let node = RedisNode::start(&[]).await;
     let (mut client, eval) = (node.client(), "EVAL return(redis.call('INCR','n')) 0");
-    client.expect_error(&format!("SCRIPT DEBUG YES; {eval}"), "no debugger");
+    let evalsha = client.loaded("return redis.call('INCR', 'n')");
+    for command in [eval, &evalsha, &read_only(&evalsha)] {
+        client.expect_error(&format!("SCRIPT DEBUG YES; {command}"), "no debugger");
+    }
     client.expect(&format!("SCRIPT DEBUG NO; {eval}"), json!(["+OK", 1]));
 }
 
@@ -149,20 +152,6 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     assert_error(&client.script("local t = {} t[1] = t return redis.call('GET', t)"), "must be strings or integers");
     assert_error(&client.script("redis.call(('x'):rep(1e5):byte(1, -1))"), "-ERR");
     assert_error(&client.script(&"x = 1 ".repeat(MIB)), "bytes in a script");
-}
-
-#[tokio::test]
-async fn the_cache_is_bounded_and_keeps_a_script_that_is_used() {
-    let node = RedisNode::start(&[]).await;
-    let mut client = node.client();
-    let (used, filler) = (client.loaded("return 7"), "x".repeat(60_000));
-    for number in 0..100 {
-        assert_eq!(client.script(&format!("local s = '{filler}{number}' return s:sub(60001)")), number.to_string());
-        client.expect(&used, json!([7]));
-    }
-    let memory = info(&mut client, "INFO memory");
-    let number = |field: &str| memory[field].parse::<usize>().unwrap();
-    assert!((MIB..=4 * MIB).contains(&number("used_memory_scripts")) && number("number_of_cached_scripts") < 75);
 }
 
 #[tokio::test]

@@ -1,0 +1,47 @@
+//! Puts the text of a script into the cache, within the limits.
+
+use std::sync::Arc;
+
+use super::cache::{Script, sha_of};
+use super::limits::StopReason;
+use super::run::past_limit;
+use crate::redis::call::Call;
+use crate::redis::error::{Result, over_limit};
+
+/// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
+const MAX_SOURCE_BYTES: usize = 64 << 10;
+/// A longer script needs a long turn to be compiled.
+const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
+/// Pinned scripts may take a quarter of the memory limit of a script, but at least this.
+const MIN_PINNED_BYTES: usize = 8 << 20;
+
+/// Returns the script with this text. The cache keeps it while it has room.
+pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", "no setting"));
+    }
+    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
+    if let Some(script) = cache.find(&sha) {
+        return Ok(script);
+    }
+    if source.len() > MAX_TRIAL_SOURCE_BYTES {
+        call.turn.require_long()?;
+    }
+    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
+        return Err(past_limit(call, StopReason::Time));
+    }
+    let script = Arc::new(Script::compile(sha, source)?);
+    cache.insert(script.clone());
+    Ok(script)
+}
+
+/// Returns the script with this text. The cache keeps it until `SCRIPT FLUSH`.
+pub(in crate::redis) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    let script = load(call, source)?;
+    let max_bytes = MIN_PINNED_BYTES.max(call.server.options.limits.scripts.memory_bytes / 4);
+    if call.server.scripts.cache.try_pin(&script, max_bytes) {
+        Ok(script)
+    } else {
+        Err(over_limit(max_bytes, "bytes of loaded scripts, which SCRIPT FLUSH frees", "CAUSEWAY_MAX_SCRIPT_BYTES"))
+    }
+}
