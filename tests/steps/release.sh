@@ -135,6 +135,7 @@ step_redis() {
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
     need_redis_apps "$kits/apps"
+    need_laravel "$kits/more-apps/app_laravel.py"
     for program in gitea=1.25.5 oauth2-proxy=7.15.1 traefik=3.7.1; do
       need_conda_package "${program%=*}" "${program#*=}"
       # The names of a program's tests contain the first word of its own name.
