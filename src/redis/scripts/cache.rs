@@ -11,17 +11,13 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
+use super::compiler::compile_script;
 use super::counters::IncrementedKeys;
-use super::libraries::compiler;
 use crate::redis::error::{Result, error, shown};
 
 const EVICTABLE_BYTES: usize = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
-
-/// Begins the first line of each script. With their arguments as locals, scripts can share read-only globals. It also makes
-/// the compiler ignore comments such as `--!optimize 2`.
-const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
 
 /// The hexadecimal digits of a SHA-1, in lower case.
 pub(super) type Sha = [u8; 40];
@@ -49,12 +45,8 @@ impl Script {
         } else {
             (None, source)
         };
-        // Folding of constants can make a thousand times as much bytecode as text, and its calls of built-in functions
-        // don't check the time.
-        let bytecode = compiler().set_optimization_level(0).compile([PREAMBLE, body].concat()).map_err(|error| {
-            let text = if let mlua::Error::SyntaxError { message, .. } = error { message } else { error.to_string() };
-            format!("Error compiling script (new function): user_script:{text:.512}")
-        })?;
+        let bytecode = compile_script(body)
+            .map_err(|text| format!("Error compiling script (new function): user_script:{text:.512}"))?;
         Ok(Self { sha, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
     }
 

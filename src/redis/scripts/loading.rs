@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use super::cache::{Script, sha_of};
+use super::compiler::MAX_SOURCE_BYTES;
 use super::limits::StopReason;
 use super::run::past_limit;
 use crate::redis::call::Call;
 use crate::redis::error::{Result, over_limit};
 
-/// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
-const MAX_SOURCE_BYTES: usize = 64 << 10;
 /// A longer script needs a long turn to be compiled.
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
 /// Pinned scripts may take a quarter of the memory limit of a script, but at least this.

@@ -13,8 +13,10 @@
 //! - The threads of the runtime run no Lua, and compile none.
 
 mod cache;
+mod compiler;
 mod conversions;
 mod counters;
+mod decimal;
 mod interpreter;
 pub mod libraries;
 mod limits;

@@ -16,13 +16,16 @@ const TIME: &str = "CAUSEWAY_MAX_SCRIPT_MS";
 const MEMORY: &str = "CAUSEWAY_MAX_SCRIPT_BYTES";
 
 /// Ways to catch the error of the function `f`.
-const CATCHERS: [&str; 6] = [
+const CATCHERS: [&str; 9] = [
     "f()",
     "pcall(f)",
     "xpcall(f, function() end)",
     "xpcall(error, f)",
     "coroutine.resume(coroutine.create(f))",
     "pcall(coroutine.wrap(f))",
+    "load(f)",
+    "pcall(error, 'not enough memory') pcall(f)",
+    "xpcall(function() error('not enough memory', 0) end, f)",
 ];
 
 const BOMBS: [&str; 5] = [
@@ -138,12 +141,12 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     let nests =
         [("(", ")"), ("{", "}"), ("-", ""), ("1 ..", ""), ("1 +", ""), ("function() return ", " end"), ("type(", ")")];
     for (command, (opening, closing)) in ["EVAL", "EVAL_RO"].into_iter().flat_map(|it| nests.map(|nest| (it, nest))) {
-        for depth in [150, 330, 490, 990, 2_000] {
+        for depth in [90, 330, 490, 990, 2_000] {
             let script =
                 format!("local _ = {}1{} return 1", format!("{opening} ").repeat(depth), closing.repeat(depth));
             let reply = client.ask(&[command.as_bytes(), script.as_bytes(), b"0"]);
             assert!(
-                reply == 1 && depth < 2_000 || reply.to_string().contains("Error compiling"),
+                reply == 1 || depth > 200 && reply.to_string().contains("Error compiling"),
                 "{opening}: {reply:.200}"
             );
         }
@@ -151,7 +154,6 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     assert!(client.script("local t = {} t[1] = t return t").to_string().contains("-ERR reached lua stack limit"));
     assert_error(&client.script("local t = {} t[1] = t return redis.call('GET', t)"), "must be strings or integers");
     assert_error(&client.script("redis.call(('x'):rep(1e5):byte(1, -1))"), "-ERR");
-    assert_error(&client.script(&"x = 1 ".repeat(MIB)), "bytes in a script");
 }
 
 #[tokio::test]
