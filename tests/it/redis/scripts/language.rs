@@ -79,3 +79,13 @@ async fn a_script_may_have_one_mib() {
     let loads = "return {type(loadstring((' '):rep(2^20))), type(loadstring((' '):rep(2^20 + 1)))}";
     assert_eq!(client.script(loads), json!(["function", "nil"]));
 }
+
+/// The translation of each `#` has 13 bytes, and 4 MiB bound the memory of the compiler.
+#[tokio::test]
+async fn a_translation_may_have_four_mib() {
+    let node = patient_node().await;
+    let operators = format!("{}__len,", "#".repeat(100));
+    let script = |count| format!("return 1 or {{{}}}", operators.repeat(count));
+    assert_eq!(node.client().script(&script(3_200)), 1);
+    assert_error(&node.client().script(&script(3_210)), "too many operators");
+}
