@@ -27,6 +27,7 @@ mod limiters;
 mod node;
 mod ordered;
 mod pubsub;
+mod ranks;
 pub(crate) mod removals;
 mod repeats;
 mod scripts;

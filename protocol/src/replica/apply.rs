@@ -9,7 +9,9 @@ use super::effect::{KeyUpdate, RecordChange, WriteError};
 use super::op::Op;
 use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
-use crate::types::{ElementEntry, Entry, Key, KeyStates, KeySummary, Siblings, Unreadable, score_index_changes};
+use crate::types::{
+    ElementEntry, Entry, IndexChange, Key, KeyStates, KeySummary, Siblings, Unreadable, score_index_diff,
+};
 
 /// About the memory that any changed record takes until it is stored.
 const RECORD_BYTES: usize = 1 << 10;
@@ -28,6 +30,12 @@ impl From<ApplyError> for WriteError {
             ApplyError::Unreadable(error) => error.into(),
             ApplyError::KeepsTooMuch { key, limit } => Self::ContextTooOld { key, limit },
         }
+    }
+}
+
+impl From<IndexChange> for RecordChange {
+    fn from(IndexChange { name, before, after }: IndexChange) -> Self {
+        Self { name, before, after }
     }
 }
 
@@ -132,7 +140,7 @@ impl KeyBefore {
         for member in &scan.rescored {
             let before = records.element(&scan.key, member)?;
             let after = scan.mask.apply(member, before.clone());
-            self.rescored.extend(score_index_changes(member, &before, &after).into_iter().map(RecordChange::from));
+            self.rescored.extend(score_index_diff(member, &before, &after).into_iter().map(RecordChange::from));
         }
         self.scans.push(scan);
         Ok(())
@@ -157,7 +165,7 @@ impl KeyBefore {
                 continue;
             }
             let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
-            changes.extend(score_index_changes(name, &indexed, &after).into_iter().map(RecordChange::from));
+            changes.extend(score_index_diff(name, &indexed, &after).into_iter().map(RecordChange::from));
             changes.push(RecordChange { name: name.clone(), before, after });
         }
         KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }

@@ -99,24 +99,11 @@ pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
     if call.keys.collection(&key, List)?.is_none() {
         return Ok(Reply::Integer(0));
     }
-    let Some((_, pivot)) = matches(call, &key, End::First, wanted, usize::MAX)?.next().transpose()? else {
+    let Some((_, pivot)) = call.keys.search(&key, End::First, wanted, u64::MAX).next().transpose()? else {
         return Ok(Reply::Integer(-1));
     };
     call.keys.insert(&key, &pivot, side, value)?;
     length(call, &key)
-}
-
-/// Iterates over the elements with a value among the `searched` at one end, each with its distance from that end.
-fn matches<'a>(
-    call: &'a Call,
-    key: &str,
-    from: End,
-    wanted: &'a [u8],
-    searched: usize,
-) -> Result<impl Iterator<Item = Result<(u64, Element)>> + 'a> {
-    let elements = (0..).zip(call.keys.span(key, &Span::all(List), from)?.take(searched));
-    let checked = elements.map(|(distance, element)| Ok((distance, element?)));
-    Ok(checked.filter(move |found| found.as_ref().map_or(true, |(_, element)| *element.value == *wanted)))
 }
 
 pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
@@ -134,7 +121,7 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
     }
     let or_all = |count: u64| if count == 0 { usize::MAX } else { count as usize };
     let (from, length, mut indexes) = (end_of_sign(rank), call.keys.len(&key, List)?, Vec::new());
-    for (nth, found) in (1..).zip(matches(call, &key, from, wanted, or_all(searched))?) {
+    for (nth, found) in (1..).zip(call.keys.search(&key, from, wanted, or_all(searched) as u64)) {
         let (distance, _) = found?;
         call.turn.check_reply(indexes.len() * size_of::<Reply>())?;
         let index = if from == End::First { distance } else { length.saturating_sub(distance + 1) };

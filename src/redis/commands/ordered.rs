@@ -121,7 +121,7 @@ pub(super) struct RangeRemoval<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
-    /// `None` takes every value.
+    /// The value to search a whole list for. `None` takes every value.
     pub(super) value: Option<&'a [u8]>,
     pub(super) cause: Option<Cause>,
 }
@@ -161,7 +161,12 @@ impl RangeRemoval<'_> {
     }
 
     fn of_spans(&self, call: &mut Call, key: &str, spans: Arc<[Span]>, earlier: u64) -> Result<u64> {
-        let walks = spans.iter().map(|span| call.keys.span(key, span, self.from));
+        let walks = spans.iter().map(|span| match self.value {
+            None => call.keys.span(key, span, self.from),
+            Some(value) => {
+                Ok(Box::new(call.keys.search(key, self.from, value, u64::MAX).map_ok(|(_, found)| found)) as _)
+            }
+        });
         let batch = self.next_batch(call, walks, self.most - earlier)?;
         self.remove(call, key, batch, spans, earlier)
     }
@@ -185,9 +190,6 @@ impl RangeRemoval<'_> {
         let mut all_resets = 0;
         for element in walks.flatten_ok() {
             let Element { name, value, resets, .. } = element??;
-            if self.value.is_some_and(|wanted| *wanted != *value) {
-                continue;
-            }
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
             all_resets += resets;
             let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()

@@ -150,11 +150,7 @@ fn span(by: RangeBy, min: &[u8], max: &[u8]) -> Result<Span> {
 /// `ZCOUNT` and `ZLEXCOUNT`.
 pub(super) fn count(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let (key, span) = (call.key()?, span(by, call.bytes()?, call.bytes()?)?);
-    if span.is_all() {
-        return Ok(call.keys.len(&key, SortedSet)?.cast_signed().into());
-    }
-    let mut members = call.keys.span(&key, &span, End::First)?;
-    members.try_fold(0, |count, member| member.map_err(Into::into).map(|_| count + 1)).map(Reply::Integer)
+    Ok(call.keys.count(&key, &span)?.cast_signed().into())
 }
 
 /// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`.
@@ -200,8 +196,7 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
         }
         _ => {
             let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
-            let mut members = call.keys.span(&key, &span, from)?;
-            members.by_ref().take(usize::try_from(offset).unwrap_or(0)).try_for_each(|it| it.map(drop))?;
+            let members = call.keys.span_after(&key, &span, from, u64::try_from(offset).unwrap_or(0))?;
             let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
             ElementList::of(call.turn, columns, members.take(limit))?
         }

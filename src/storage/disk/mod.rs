@@ -58,7 +58,7 @@ use super::{
 };
 use crate::causality::VersionVector;
 use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use crate::types::{CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
+use crate::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -80,6 +80,8 @@ pub struct DiskOptions {
     pub tail_bytes: usize,
     /// The size at which the op log begins a new file.
     pub segment_bytes: u64,
+    /// The least [capacity](BlockCounts::capacity) of a block of a list or a sorted set.
+    pub block_elements: u64,
 }
 
 impl DiskOptions {
@@ -92,6 +94,7 @@ impl DiskOptions {
             write_buffer_bytes: 32 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
+            block_elements: BlockCounts::DEFAULT_CAPACITY,
         }
     }
 
@@ -367,6 +370,10 @@ impl Storage for DiskStorage {
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.shared.published.load().uncached_in_line(key)?)
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        self.shared.published.load().block_counts(key, kind)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

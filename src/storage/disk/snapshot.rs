@@ -18,8 +18,8 @@ use crate::format;
 use crate::replica::Checkpoint;
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
 use crate::types::{
-    Address, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup, Removal,
-    ResetNeed, Siblings, StringDigest, Unreadable,
+    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
+    Removal, ResetNeed, Siblings, StringDigest, Unreadable,
 };
 
 #[derive(Clone)]
@@ -259,6 +259,10 @@ impl KeyStates for DiskSnapshot {
 
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
         Ok(self.keys.engine().key_record(&self.version, key)?.digest(dot))
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        Ok(self.version.block_counts(key, kind))
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -2,6 +2,7 @@
 //! [`Entry`] depends neither on what a value means nor on a clock.
 
 mod address;
+mod block_counts;
 mod bulk_removal;
 mod data_type;
 mod entry;
@@ -21,6 +22,8 @@ mod tally;
 mod value;
 
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
+pub(crate) use block_counts::MixedMembers;
+pub use block_counts::{BlockCounts, BlockCut};
 pub use bulk_removal::RemovalMask;
 pub use data_type::{CollectionType, DataType, MinProtocol};
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry};

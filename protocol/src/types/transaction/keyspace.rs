@@ -7,7 +7,9 @@ use std::ops::Bound;
 use super::causes::in_order_of_commands;
 use super::draft::{Draft, Edit, Item, Outline};
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
+use super::list_search::SearchedLists;
 use super::meter::{Meter, OpSize, Supervisor};
+use super::ranks::LastCounts;
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
 use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl, Value};
@@ -40,6 +42,8 @@ pub struct Keyspace<'a> {
     pub(super) drafts: BTreeMap<Key, Draft>,
     /// That of the present command.
     pub(super) cause: Option<KeyCause>,
+    pub(super) last_counts: LastCounts,
+    pub(super) searched: SearchedLists,
     messages: Vec<Message>,
     /// The size of the op that the drafts and the messages will become.
     size: OpSize,
@@ -58,6 +62,8 @@ impl<'a> Keyspace<'a> {
             op: OpSettings::default(),
             positions: 0,
             meter: Meter::default(),
+            last_counts: LastCounts::default(),
+            searched: SearchedLists::default(),
             drafts: BTreeMap::new(),
             cause: None,
             messages: Vec::new(),

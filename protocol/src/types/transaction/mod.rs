@@ -5,6 +5,7 @@
 //! its own.
 
 mod causes;
+mod changed_runs;
 mod collection_draft;
 mod counter;
 mod draft;
@@ -12,7 +13,9 @@ mod elements;
 mod keyspace;
 mod limits;
 mod list;
+mod list_search;
 mod meter;
+mod ranks;
 mod redis_order;
 mod sorted_set;
 mod span;

@@ -17,7 +17,7 @@ use crate::types::record::{
 pub struct Collection {
     pub kind: CollectionType,
     /// Elements of lives that began earlier are hidden.
-    since: WallMs,
+    pub(super) since: WallMs,
     /// `None` if the elements must be counted, because of `legacy`.
     pub(crate) count: Option<u64>,
     /// How many records of this type the key has, hidden ones and tombstones included.

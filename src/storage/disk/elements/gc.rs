@@ -28,20 +28,13 @@ const GAP_SEARCH_ELEMENTS: usize = 64;
 /// Records of the engine; `None` deletes one.
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
+/// The unfinished sweeps, with their ids. They take turns.
 #[derive(Default)]
-pub(crate) struct SweepQueue(Mutex<Sweeps>);
-
-#[derive(Default)]
-struct Sweeps {
-    /// With their ids. They take turns.
-    unfinished: VecDeque<(u64, Sweep)>,
-    /// The masks of finished sweeps. They hide nothing, and are dropped in batches, because that copies all others.
-    spent_masks: Vec<(ElementPrefix, u64)>,
-}
+pub(crate) struct SweepQueue(Mutex<VecDeque<(u64, Sweep)>>);
 
 impl SweepQueue {
     pub(crate) fn len(&self) -> usize {
-        self.0.lock().unfinished.len()
+        self.0.lock().len()
     }
 }
 
@@ -61,7 +54,7 @@ impl Engine {
     pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.0.lock().unfinished.push_back((id, sweep));
+        self.sweeps.0.lock().push_back((id, sweep));
         id
     }
 
@@ -86,7 +79,7 @@ impl Engine {
                 }
                 None => state.layout = ElementLayout::Migrating,
             }
-            self.sweeps.0.lock().unfinished.push_back((id, sweep));
+            self.sweeps.0.lock().push_back((id, sweep));
         }
         self.versions.change_elements(|recovered| *recovered = state);
         self.find_gaps()
@@ -95,7 +88,7 @@ impl Engine {
     /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, Sweep { removal, ranges }) in &self.sweeps.0.lock().unfinished {
+        for (_, Sweep { removal, ranges }) in &*self.sweeps.0.lock() {
             let Some(removal) = removal else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(removal.kind).read_from(end);
@@ -117,8 +110,8 @@ impl SweepStep {
     /// Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut sweeps = engine.sweeps.0.lock();
-        let (id, sweep) = sweeps.unfinished.front()?.clone();
-        sweeps.unfinished.rotate_left(1);
+        let (id, sweep) = sweeps.front()?.clone();
+        sweeps.rotate_left(1);
         Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
     }
 
@@ -159,6 +152,10 @@ impl SweepStep {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
+        // A step of the migration ends inside each large collection.
+        if let (None, Some(next)) = (&self.sweep.removal, &self.next) {
+            engine.begin_counts_of(next);
+        }
         self.store_progress(engine, &write)
     }
 
@@ -167,28 +164,19 @@ impl SweepStep {
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
         let mut sweeps = engine.sweeps.0.lock();
-        let place =
-            sweeps.unfinished.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
+        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
         if !sweep.ranges.is_empty() {
             write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-            sweeps.unfinished[place].1 = sweep;
+            sweeps[place].1 = sweep;
             return Ok(());
         }
         let masked = sweep.removal.map(|_| prefix_of(&range.start)).transpose()?;
         write.put(&RecordKey::Sweep(id).encode(), None);
-        sweeps.unfinished.remove(place);
-        let Some(prefix) = masked else {
-            engine.versions.change_elements(|state| state.layout = ElementLayout::Format9);
-            return Ok(());
-        };
-        sweeps.spent_masks.push((prefix, id));
-        if sweeps.spent_masks.len() > sweeps.unfinished.len() / 8 {
-            engine.versions.change_elements(|state| {
-                for (prefix, id) in sweeps.spent_masks.drain(..) {
-                    state.remove_mask(&prefix, id);
-                }
-            });
-        }
+        sweeps.remove(place);
+        engine.versions.change_elements(|state| match masked {
+            Some(prefix) => state.remove_mask(&prefix, id),
+            None => state.layout = ElementLayout::Format9,
+        });
         Ok(())
     }
 

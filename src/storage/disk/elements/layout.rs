@@ -60,6 +60,10 @@ impl ElementPrefix {
         Some(Self(record::element_prefix(stored)?.into()))
     }
 
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// Reads a key of the engine that has this prefix.
     pub(super) fn place(&self, stored: &[u8]) -> Option<ElementPlace> {
         match stored.get(self.0.len()..)? {

@@ -46,6 +46,7 @@ use self::write_buffer::WriteBuffer;
 use super::DiskOptions;
 use super::caches::empty_ranges::EmptyRanges;
 use super::directory::LockedDirectory;
+use super::elements::counts::CountsUpkeep;
 use super::elements::gc::SweepQueue;
 use super::indexes::IndexChanges;
 use super::record::{self, RecordKey, RecordRange};
@@ -71,6 +72,7 @@ pub(crate) struct Engine {
     /// The ranges of elements that have no values, by sequence numbers.
     pub(super) element_gaps: Arc<EmptyRanges>,
     pub(super) sweeps: SweepQueue,
+    pub(super) counts: CountsUpkeep,
     write_buffer_bytes: u64,
     /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
     pointed_bytes: AtomicU64,
@@ -148,12 +150,14 @@ impl Engine {
             versions,
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
             sweeps: SweepQueue::default(),
+            counts: CountsUpkeep::new(options.block_elements),
             write_buffer_bytes,
             pointed_bytes,
             files,
             directory,
         };
         engine.recover_sweeps()?;
+        engine.recover_counts()?;
         if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
             engine.files.restore(&saved)?;
         }
@@ -173,7 +177,7 @@ impl Engine {
             self.begin_format_9();
         }
         let write = self.begin_write();
-        for (key, siblings) in states {
+        for &(key, siblings) in &states {
             if indexes.may_be_out_of_line(key) {
                 self.put_out_of_line(&write, key, siblings, &pointers)?;
             } else {
@@ -186,6 +190,7 @@ impl Engine {
         for (key, value) in indexes.records().into_iter().chain(records) {
             write.put(&key, value.as_deref());
         }
+        self.correct_counts(&states, &removals, &elements);
         self.pointed_bytes.fetch_add(pointers.values().map(|pointer| u64::from(pointer.length)).sum(), Relaxed);
         Ok(())
     }
@@ -225,6 +230,7 @@ impl Engine {
         if let Some(usage) = self.files.save() {
             write.put(&RecordKey::FileUsage.encode(), Some(&usage));
         }
+        self.save_counts(&write, checkpoint.position);
         write.put(&RecordKey::Checkpoint.encode(), Some(&format::checkpoint::encode(checkpoint)));
         self.replace_buffer(Some(checkpoint.position));
     }

@@ -48,7 +48,10 @@ impl TreeReader {
         let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
         version.buffers.iter().rev().fold(stored, |older, buffer| {
             let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
-            overlay(older, newer, is_reverse)
+            match newer {
+                Some(newer) => overlay(older, newer, is_reverse),
+                None => older,
+            }
         })
     }
 }

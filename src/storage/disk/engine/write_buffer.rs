@@ -4,7 +4,7 @@
 //!
 //! One thread writes. It and the readers hold the lock only for one record, or for a few keys.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::iter;
 use std::ops::{Bound, Range};
@@ -22,6 +22,8 @@ use crate::storage::disk::record::Section;
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
 /// How many keys a listing copies while it holds a lock.
 const KEYS_PER_LOCK: usize = 64;
+/// It begins with fewer, because most listings are short.
+const FIRST_KEYS: usize = 4;
 
 /// A record's value; `None` is a tombstone.
 pub(crate) type BufferedValue = Option<UserValue>;
@@ -63,7 +65,8 @@ struct HashSlot {
 
 #[derive(Default)]
 struct SortedKeys {
-    keys: BTreeSet<UserKey>,
+    /// With their first records. Most keys have no other, which spares a listing the hash table.
+    keys: BTreeMap<UserKey, u32>,
     /// How many of the buffer's records were looked at.
     records: usize,
 }
@@ -136,22 +139,26 @@ impl WriteBuffer {
     }
 
     /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,
-    /// and must lie in one section.
+    /// and must lie in one section. Returns `None` if the buffer has no key in it.
     pub(crate) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,
         seqno: SeqNo,
         is_reverse: bool,
-    ) -> impl Iterator<Item = (UserKey, BufferedValue)> {
+    ) -> Option<impl Iterator<Item = (UserKey, BufferedValue)>> {
         let (buffer, section) = (self.clone(), Section::of(&start));
         self.sort_new_keys(section);
         let (mut from, mut end) = (Bound::Included(start), end);
-        let batches = iter::from_fn(move || {
+        let mut count = FIRST_KEYS;
+        let mut batches = iter::from_fn(move || {
             let sorted = self.sorted[section as usize].lock();
-            let keys = sorted.keys.range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end))).cloned();
-            let keys: Vec<_> =
-                if is_reverse { keys.rev().take(KEYS_PER_LOCK).collect() } else { keys.take(KEYS_PER_LOCK).collect() };
-            let last = keys.last()?.clone();
+            let keys = sorted
+                .keys
+                .range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end)))
+                .map(|(key, first)| (key.clone(), *first));
+            let keys: Vec<_> = if is_reverse { keys.rev().take(count).collect() } else { keys.take(count).collect() };
+            count = KEYS_PER_LOCK.min(2 * count);
+            let last = keys.last()?.0.clone();
             if is_reverse {
                 end = last
             } else {
@@ -159,7 +166,19 @@ impl WriteBuffer {
             }
             Some(keys)
         });
-        batches.flatten().filter_map(move |key| buffer.get(&key, seqno).map(|value| (key, value)))
+        let keys = batches.next()?.into_iter().chain(batches.flatten());
+        Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
+    }
+
+    /// Like [`get`](Self::get), for a key whose first record is known.
+    fn get_listed(&self, key: &[u8], first: u32, seqno: SeqNo) -> Option<BufferedValue> {
+        let content = self.content();
+        let record = &content.records[first as usize];
+        if record.is_newest {
+            return (record.seqno < seqno).then(|| (!record.is_tombstone).then(|| record.value(&content.bytes).into()));
+        }
+        drop(content);
+        self.get(key, seqno)
     }
 
     fn sort_new_keys(&self, section: Section) {
@@ -167,11 +186,13 @@ impl WriteBuffer {
         let (count, mut new) = (self.record_count(), Vec::new());
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
             let BufferContent { bytes, records, .. } = &*self.content();
-            let records = records[first..count].iter().take(KEYS_PER_LOCK).filter(|record| record.previous.is_none());
-            let keys = records.map(|record| record.key(bytes)).filter(|key| Section::of(key) == section);
-            new.extend(keys.map(UserKey::from));
+            for (index, record) in (first as u32..).zip(&records[first..count]).take(KEYS_PER_LOCK) {
+                if record.previous.is_none() && Section::of(record.key(bytes)) == section {
+                    new.push((UserKey::from(record.key(bytes)), index));
+                }
+            }
         }
-        // Building a set anew is faster than many inserts.
+        // Building a map anew is faster than many inserts.
         if new.len() > sorted.keys.len() {
             sorted.keys.append(&mut new.into_iter().collect());
         } else {

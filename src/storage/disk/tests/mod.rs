@@ -12,6 +12,7 @@ mod format_4;
 mod full_compaction;
 mod hot_keys;
 mod out_of_line;
+mod ranks;
 mod repair;
 mod restarts;
 mod state_transfer;
@@ -34,6 +35,7 @@ const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
     hot_bytes: 1 << 20,
     collection_bytes: 1 << 20,
+    block_elements: 4,
     write_buffer_bytes: 1,
     tail_bytes: 0,
     segment_bytes: 1,
@@ -284,6 +286,7 @@ fn store_holds_more_data_than_memory() {
         cache_bytes: 1 << 20,
         hot_bytes: 1 << 20,
         collection_bytes: 1 << 20,
+        block_elements: 4,
         write_buffer_bytes: 1 << 20,
         tail_bytes: 1 << 20,
         segment_bytes: 8 << 20,
