@@ -18,6 +18,7 @@
 //! | `checksum::ChecksummedWriter`, the names and bytes of its files | finding damage and foreign files ([`tables`], [`strays`]) |
 
 pub(super) mod compactor;
+mod key_group;
 pub(super) mod read_versions;
 pub(super) mod strays;
 mod survey;

@@ -16,7 +16,7 @@ use hashbrown::hash_table::Entry;
 use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use crate::storage::disk::record::Section;
+use super::key_group::{GroupedKey, KeyGroup};
 
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
@@ -32,8 +32,7 @@ pub(crate) type BufferedValue = Option<UserValue>;
 pub(crate) struct WriteBuffer {
     hasher: RandomState,
     content: RwLock<BufferContent>,
-    /// One for each section. The node lists the index of removals every second, which must not sort the clients' keys.
-    sorted: [Mutex<SortedKeys>; Section::ALL.len()],
+    sorted: [Mutex<SortedKeys>; KeyGroup::COUNT],
 }
 
 #[derive(Default)]
@@ -66,7 +65,7 @@ struct HashSlot {
 #[derive(Default)]
 struct SortedKeys {
     /// With their first records. Most keys have no other, which spares a listing the hash table.
-    keys: BTreeMap<UserKey, u32>,
+    keys: BTreeMap<GroupedKey, u32>,
     /// How many of the buffer's records were looked at.
     records: usize,
 }
@@ -146,27 +145,25 @@ impl WriteBuffer {
         seqno: SeqNo,
         is_reverse: bool,
     ) -> Option<impl Iterator<Item = (UserKey, BufferedValue)>> {
-        let (buffer, section) = (self.clone(), Section::of(&start));
-        self.sort_new_keys(section);
-        let (mut from, mut end) = (Bound::Included(start), end);
+        let group = KeyGroup::of_range(&start, &end);
+        self.sort_new_keys(group);
+        let mut from = Bound::Included(group.place(start.clone(), &self.hasher));
+        let mut to = Bound::Excluded(group.place(end.clone(), &self.hasher));
         let mut count = FIRST_KEYS;
+        let buffer = self.clone();
         let mut batches = iter::from_fn(move || {
-            let sorted = self.sorted[section as usize].lock();
-            let keys = sorted
-                .keys
-                .range::<UserKey, _>((from.as_ref(), Bound::Excluded(&end)))
-                .map(|(key, first)| (key.clone(), *first));
+            let sorted = self.sorted[group.index()].lock();
+            let keys =
+                sorted.keys.range((from.as_ref(), to.as_ref())).map(|(place, first)| (place.key.clone(), *first));
             let keys: Vec<_> = if is_reverse { keys.rev().take(count).collect() } else { keys.take(count).collect() };
             count = KEYS_PER_LOCK.min(2 * count);
-            let last = keys.last()?.0.clone();
-            if is_reverse {
-                end = last
-            } else {
-                from = Bound::Excluded(last)
-            }
+            let passed = if is_reverse { &mut to } else { &mut from };
+            *passed = Bound::Excluded(group.place(keys.last()?.0.clone(), &self.hasher));
             Some(keys)
         });
         let keys = batches.next()?.into_iter().chain(batches.flatten());
+        // Another collection may have the same hash.
+        let keys = keys.filter(move |(key, _)| start <= *key && *key < end);
         Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
     }
 
@@ -181,14 +178,14 @@ impl WriteBuffer {
         self.get(key, seqno)
     }
 
-    fn sort_new_keys(&self, section: Section) {
-        let mut sorted = self.sorted[section as usize].lock();
+    fn sort_new_keys(&self, group: KeyGroup) {
+        let mut sorted = self.sorted[group.index()].lock();
         let (count, mut new) = (self.record_count(), Vec::new());
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
             let BufferContent { bytes, records, .. } = &*self.content();
             for (index, record) in (first as u32..).zip(&records[first..count]).take(KEYS_PER_LOCK) {
-                if record.previous.is_none() && Section::of(record.key(bytes)) == section {
-                    new.push((UserKey::from(record.key(bytes)), index));
+                if record.previous.is_none() && group.has(record.key(bytes)) {
+                    new.push((group.place(record.key(bytes).into(), &self.hasher), index));
                 }
             }
         }
