@@ -31,9 +31,9 @@ pub(super) const ORDINARY_BYTES: usize = 16 << 20;
 /// The memory of a script without a large turn.
 const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
-/// A write of many small things takes much more memory than their bytes, so each counts at least so much.
-const MIN_ELEMENT_BYTES: usize = 256;
-const MIN_COLLECTION_BYTES: usize = 768;
+/// A write of many small things takes much more memory than their bytes, so each counts so much more.
+const KEY_OVERHEAD_BYTES: usize = 320;
+const ELEMENT_OVERHEAD_BYTES: usize = 128;
 
 /// How many long reads run at once, and how many scans in short turns.
 const READERS: usize = 4;
@@ -166,7 +166,7 @@ impl Supervisor for Turn<'_> {
     }
 
     fn check_op(&self, size: OpSize) -> Result<(), KeyspaceError> {
-        let bytes = size.bytes.max(size.elements * MIN_ELEMENT_BYTES).max(size.collections * MIN_COLLECTION_BYTES);
+        let bytes = size.bytes + size.keys * KEY_OVERHEAD_BYTES + size.elements * ELEMENT_OVERHEAD_BYTES;
         if bytes > self.limits.result_bytes {
             Err(KeyspaceError::OverLimit(Limit::OpBytes, self.limits.result_bytes))
         } else if bytes <= ORDINARY_BYTES || self.become_large() {

@@ -138,3 +138,23 @@ async fn long_commands_write_300_000_elements() {
     }
     check_nodes_survive(&nodes, "ZCARD to", COUNT).await;
 }
+
+#[tokio::test]
+#[ignore = "needs Docker"]
+async fn long_writes_of_each_shape_fit_the_memory_at_their_limit() {
+    let nodes = CappedNode::cluster().await;
+    let mut client = nodes[0].client();
+    let shapes = [
+        ("'SET', 's' .. i, long, 'EX', 999", 320 + 7 + 240),
+        ("'ZADD', 'z' .. i, 1, 'm'", 320 + 7 + 192 + 9),
+        ("'RPUSH', 'list', long:rep(1e3)", 192 + 20 + 240_000),
+        ("'ZINCRBY', 'short', i, i", 192 + 6 + 8),
+        ("'ZADD', 'long', i, i .. long", 192 + 246 + 8),
+    ];
+    for (command, bytes) in shapes {
+        let count = ((80 << 20) - 400) / bytes;
+        let script = format!("local long = ('v'):rep(240) for i = 1, {count} do redis.call({command}) end return 1");
+        assert_eq!(measured(&nodes[0], &client.loaded(&script), Client::reply), 1);
+    }
+    check_nodes_survive(&nodes, "LLEN list", 349).await;
+}

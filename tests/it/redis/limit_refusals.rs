@@ -22,7 +22,7 @@ async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
         ),
         ("CAUSEWAY_MAX_REQUEST_BYTES", "9999", "set", "skipped", format!("SET # {}", "v".repeat(20_000))),
         ("CAUSEWAY_MAX_ENTRIES", "2", "del", "in-exec", "MULTI; PING; DEL # b c; EXEC".into()),
-        (RESULT, "65536", "rpush", "queue", format!("RPUSH #{}", " j".repeat(257))),
+        (RESULT, "65536", "rpush", "queue", format!("RPUSH #{}", " j".repeat(400))),
         ("CAUSEWAY_MAX_SCRIPT_BYTES", "1048576", "eval", "hungry", "EVAL ('x'):rep(1e7) 1 #".into()),
         ("CAUSEWAY_MAX_SCRIPT_MS", "1000", "eval", "endless", "EVAL repeat\tuntil(false) 1 #".into()),
     ];
@@ -44,15 +44,17 @@ async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
 async fn results_pass_up_to_their_limit() {
     let node = RedisNode::start(&[(RESULT, "76800")]).await;
     let mut client = node.client();
-    fill(&mut client, "SADD s", "#", 300);
-    client.expect("COPY s a; SUNIONSTORE b s; ZUNIONSTORE c 1 s; SADD s more", json!([1, 300, 300, 1]));
-    for write in ["RENAME s d", "SUNIONSTORE d s", "ZUNIONSTORE d 1 s"] {
+    let members = (76_800 - 321) / (192 + 12);
+    fill(&mut client, "SADD s", "#", members);
+    client.expect("COPY s a; SUNIONSTORE b s; SADD s one-too-many", json!([1, members, 1]));
+    for write in ["COPY s d", "SUNIONSTORE d s", "ZUNIONSTORE d 1 s"] {
         client.expect_error(write, RESULT);
     }
-    let sets = |count| format!("for i = 1, {count} do redis.call('SADD', i, 'm') end return 1");
-    assert_error(&client.script(&sets(101)), RESULT);
-    client.expect("DBSIZE", json!([4]));
-    assert_eq!(client.script(&sets(100)), 1);
+    let sets = |count| format!("for i = 1, {count} do redis.call('SADD', 100 + i, 'm') end return 1");
+    let most = 76_800 / (323 + 193);
+    assert_error(&client.script(&sets(most + 1)), RESULT);
+    client.expect("DBSIZE", json!([3]));
+    assert_eq!(client.script(&sets(most)), 1);
 
     for _ in 0..12 {
         client.call(&format!("RPUSH l {}", "v".repeat(7_680 - 16)));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::causes::in_order_of_commands;
+use super::collection_draft::ELEMENT_BYTES;
 use super::draft::{Draft, Edit, Item, Outline};
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use super::list_search::SearchedLists;
@@ -274,10 +275,11 @@ impl<'a> Keyspace<'a> {
         if item.is_some() {
             self.check(Limit::KeyBytes, counted_bytes(key))?;
         }
-        let mut size = OpSize { bytes: key.len(), ..OpSize::default() };
+        let mut size = OpSize { bytes: key.len(), keys: 1, elements: 0 };
         match (&edit, &item) {
             (Edit::Elements(draft), _) => {
-                size += OpSize { bytes: draft.changes.bytes, collections: 1, elements: draft.changes.elements.len() }
+                size.bytes += draft.changes.bytes;
+                size.elements = draft.changes.elements.len();
             }
             (Edit::Nothing, _) | (_, None) => {}
             (_, Some(item)) => size.bytes += item.value.size(),
@@ -306,7 +308,7 @@ impl<'a> Keyspace<'a> {
 
     /// Fails early if no op could write so many elements.
     pub fn check_room_for(&self, elements: usize) -> Result<()> {
-        self.meter.check_op(OpSize { elements, ..OpSize::default() })
+        self.meter.check_op(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }
 
     /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).

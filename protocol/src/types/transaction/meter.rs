@@ -23,14 +23,14 @@ pub trait Supervisor {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpSize {
     pub bytes: usize,
-    pub collections: usize,
+    pub keys: usize,
     pub elements: usize,
 }
 
 impl AddAssign for OpSize {
     fn add_assign(&mut self, other: Self) {
         self.bytes += other.bytes;
-        self.collections += other.collections;
+        self.keys += other.keys;
         self.elements += other.elements;
     }
 }
@@ -38,7 +38,7 @@ impl AddAssign for OpSize {
 impl SubAssign for OpSize {
     fn sub_assign(&mut self, other: Self) {
         self.bytes -= other.bytes;
-        self.collections -= other.collections;
+        self.keys -= other.keys;
         self.elements -= other.elements;
     }
 }
