@@ -29,7 +29,7 @@ async fn endless_reads_in_pipelines_with_writes_hold_nobody_up() {
 }
 
 #[tokio::test]
-async fn long_read_in_a_pipeline_leaves_the_writer_and_keeps_its_place() {
+async fn a_long_read_in_a_pipeline_leaves_the_writer_and_keeps_its_place() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     let ops = async || node.process.api.metric("causeway_commit_ops_sum").await.unwrap();
