@@ -1,12 +1,11 @@
 //! Compiled scripts, by the SHA-1 of their text.
 //!
 //! A client that has sent `SCRIPT LOAD` may rely on `EVALSHA`, also in a transaction, where it can't repair a `NOSCRIPT`. So
-//! these scripts are *pinned*: only `SCRIPT FLUSH` drops them. The scripts of `EVAL` are *evictable*.
+//! these scripts have a large cache of their own. It never refuses one: a program that loads a new text for each call would
+//! then stop all others.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
-use parking_lot::RwLock;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -15,7 +14,8 @@ use super::compiler::compile_script;
 use super::counters::IncrementedKeys;
 use crate::redis::error::{Result, error, shown};
 
-const EVICTABLE_BYTES: usize = 4 << 20;
+const LOADED_BYTES: u64 = 24 << 20;
+const EVALUATED_BYTES: u64 = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
 
@@ -83,27 +83,25 @@ impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
     }
 }
 
-#[derive(Default)]
-struct PinnedScripts {
-    scripts: HashMap<Sha, Arc<Script>, foldhash::fast::RandomState>,
-    memory_bytes: usize,
+/// When it is full, it first drops scripts that were not used again.
+type BoundedScripts = Cache<Sha, Arc<Script>, ScriptWeigher>;
+
+fn bounded(bytes: u64) -> BoundedScripts {
+    // With one shard, the largest script fits.
+    let mut options = OptionsBuilder::new();
+    options.shards(1).estimated_items_capacity(1_024).weight_capacity(bytes);
+    let options = options.build().expect("the options are valid");
+    Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
 
 pub(in crate::redis) struct ScriptCache {
-    pinned: RwLock<PinnedScripts>,
-    /// When it is full, it first drops scripts that were not used again.
-    evictable: Cache<Sha, Arc<Script>, ScriptWeigher>,
+    loaded: BoundedScripts,
+    evaluated: BoundedScripts,
 }
 
 impl Default for ScriptCache {
     fn default() -> Self {
-        // With one shard, the largest script fits.
-        let mut options = OptionsBuilder::new();
-        options.shards(1).estimated_items_capacity(1_024).weight_capacity(EVICTABLE_BYTES as u64);
-        let options = options.build().expect("the options are valid");
-        let evictable =
-            Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default());
-        Self { pinned: RwLock::default(), evictable }
+        Self { loaded: bounded(LOADED_BYTES), evaluated: bounded(EVALUATED_BYTES) }
     }
 }
 
@@ -111,39 +109,38 @@ impl ScriptCache {
     /// Takes the digits in any letter case.
     pub(in crate::redis) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
         let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
-        let pinned = self.pinned.read();
-        pinned.scripts.get(&sha).cloned().or_else(|| self.evictable.get(&sha))
+        // In this order, a script that another thread is just moving is found.
+        self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
     }
 
     pub(super) fn insert(&self, script: Arc<Script>) {
-        self.evictable.insert(script.sha, script);
+        self.evaluated.insert(script.sha, script);
     }
 
-    /// Returns false if the pinned scripts would take more than `max_bytes`.
-    pub(super) fn try_pin(&self, script: &Arc<Script>, max_bytes: usize) -> bool {
-        let mut pinned = self.pinned.write();
-        if pinned.scripts.contains_key(&script.sha) {
-            return true;
+    /// Moves a script to the cache for `SCRIPT LOAD`.
+    pub(super) fn pin(&self, script: &Arc<Script>) {
+        static WARNING: Once = Once::new();
+        if self.loaded.weight() + script.memory_bytes() as u64 > LOADED_BYTES {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "loaded scripts fill their cache, so unused ones are dropped: pass values in ARGV, not in the text"
+                );
+            });
         }
-        if pinned.memory_bytes + script.memory_bytes() > max_bytes {
-            return false;
-        }
-        pinned.memory_bytes += script.memory_bytes();
-        pinned.scripts.insert(script.sha, script.clone());
-        self.evictable.remove(&script.sha);
-        true
+        self.loaded.insert(script.sha, script.clone());
+        self.evaluated.remove(&script.sha);
     }
 
     pub(in crate::redis) fn clear(&self) {
-        *self.pinned.write() = PinnedScripts::default();
-        self.evictable.clear();
+        self.loaded.clear();
+        self.evaluated.clear();
     }
 
     pub(in crate::redis) fn count(&self) -> usize {
-        self.pinned.read().scripts.len() + self.evictable.len()
+        self.loaded.len() + self.evaluated.len()
     }
 
     pub(in crate::redis) fn memory_bytes(&self) -> u64 {
-        self.pinned.read().memory_bytes as u64 + self.evictable.weight()
+        self.loaded.weight() + self.evaluated.weight()
     }
 }

@@ -14,8 +14,6 @@ use crate::redis::limits::FIXED;
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
 /// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
 const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
-/// Pinned scripts may take a quarter of the memory limit of a script, but at least this.
-const MIN_PINNED_BYTES: usize = 8 << 20;
 
 /// Returns the script with this text. The cache keeps it while it has room.
 pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
@@ -41,13 +39,9 @@ pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> 
     Ok(script)
 }
 
-/// Returns the script with this text. The cache keeps it until `SCRIPT FLUSH`.
+/// Returns the script with this text. No script of `EVAL` displaces it.
 pub(in crate::redis) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     let script = load(call, source)?;
-    let max_bytes = MIN_PINNED_BYTES.max(call.server.options.limits.scripts.memory_bytes / 4);
-    if call.server.scripts.cache.try_pin(&script, max_bytes) {
-        Ok(script)
-    } else {
-        Err(over_limit(max_bytes, "bytes of loaded scripts, which SCRIPT FLUSH frees", "CAUSEWAY_MAX_SCRIPT_BYTES"))
-    }
+    call.server.scripts.cache.pin(&script);
+    Ok(script)
 }

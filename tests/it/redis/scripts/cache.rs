@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use crate::redis::RedisNode;
-use crate::redis::client::{Client, assert_error};
+use crate::redis::client::Client;
 use crate::redis::info::info;
+use crate::support::until;
 
 const MIB: usize = 1 << 20;
 /// So many of the scripts of `large` fit into 1 MiB.
@@ -37,19 +38,23 @@ async fn eval_displaces_no_script_that_is_loaded_or_in_use() {
 }
 
 #[tokio::test]
-async fn load_is_refused_when_loaded_scripts_fill_their_memory() {
-    for (limit_mib, loaded_mib) in [(1, 8), (40, 10)] {
-        let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_BYTES", &(limit_mib * MIB).to_string())]).await;
-        let mut client = node.client();
-        let count = loaded_mib * SCRIPTS_PER_MIB;
-        let commands = Vec::from_iter((0..count).map(|number| client.loaded(&large(number))));
-        assert_error(&client.ask(&[b"SCRIPT", b"LOAD", large(count).as_bytes()]), "bytes of loaded scripts");
-        client.expect(&commands.join("; "), json!(Vec::from_iter(0..count)));
-        assert_eq!(client.loaded(&large(0)), commands[0]);
-        assert_eq!(client.script(&large(count + 1)), count + 1);
-
-        client.call("SCRIPT FLUSH");
-        assert_eq!(cached_bytes(&mut client), 0);
-        client.loaded(&large(count));
+async fn loaded_scripts_displace_only_unused_ones_and_only_beyond_24_mib() {
+    const COUNT: usize = 24 * SCRIPTS_PER_MIB;
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let used = client.loaded(&large(0));
+    for number in 1..COUNT {
+        client.loaded(&large(number));
     }
+    assert_eq!(info(&mut client, "INFO memory")["number_of_cached_scripts"], COUNT.to_string());
+    for number in COUNT..COUNT + 2 * SCRIPTS_PER_MIB {
+        client.expect(&used, json!([0]));
+        let newest = client.loaded(&large(number));
+        client.expect(&newest, json!([number]));
+    }
+    assert!(cached_bytes(&mut client) <= 24 * MIB);
+    let has_warned = async || node.process.log().contains("loaded scripts fill their cache").then_some(());
+    until(has_warned, async || node.process.log()).await;
+    client.call("SCRIPT FLUSH");
+    assert_eq!(cached_bytes(&mut client), 0);
 }
