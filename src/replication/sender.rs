@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{Instrument, Span};
 
 use super::SenderOptions;
+use super::connection::CallBody;
 use super::failure::PushFailure;
 use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
 use super::transport::Transport;
@@ -18,10 +19,13 @@ use crate::format::message;
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use crate::node::{NodeHandle, Observer, PushAttempt, TransferProgress};
 use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
-use crate::storage::{BatchLimit, StorageError};
+use crate::storage::{BatchLimit, StorageError, StoredOp};
 
 /// The smallest batch limit, for connections that are too slow for larger batches.
 const MIN_BATCH_BYTES: usize = 4 << 10;
+
+/// The body of a push does not copy a larger op.
+const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(super) struct Sender {
     link: LinkId,
@@ -45,7 +49,7 @@ pub(super) struct Sender {
 
 /// A push, ready to be sent.
 struct EncodedPush {
-    body: Vec<u8>,
+    body: CallBody,
     ops: Vec<OpRange>,
 }
 
@@ -261,16 +265,15 @@ impl Sender {
     /// work.
     async fn batch(&self, push: Push, wanted: Vec<OpRange>, probe: bool) -> (Result<EncodedPush, PushFailure>, Span) {
         if wanted.is_empty() {
-            return (Ok(EncodedPush { body: message::encode_push(&push, &[] as &[&[u8]]), ops: wanted }), Span::none());
+            return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
         }
         let (handle, limit) = (self.handle.clone(), self.limit);
         let (observer, url) = (self.observer.clone(), self.url.clone());
         let read = tokio::task::spawn_blocking(move || {
             let stored = if probe { Ok(Vec::new()) } else { handle.ops(&wanted, limit) };
             let batch = stored.map(|stored| {
-                let bytes: Vec<&[u8]> = stored.iter().map(|op| &*op.bytes).collect();
                 let ops = ranges(stored.iter().map(|op| op.dot));
-                EncodedPush { body: message::encode_push(&push, &bytes), ops }
+                EncodedPush { body: encode(&push, &stored), ops }
             });
             let carried = batch.as_ref().ok().map(|batch| &batch.ops).filter(|ops| !ops.is_empty());
             let span = observer.trying(push.to, &url, carried.unwrap_or(&wanted));
@@ -315,6 +318,16 @@ impl Sender {
             error,
             span,
         });
+    }
+}
+
+fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {
+    match ops {
+        [large] if large.bytes.len() > MAX_COPIED_BYTES => {
+            let [before, after] = message::encode_push_around(push, &large.bytes);
+            CallBody(vec![before.into(), large.bytes.clone(), after.into()])
+        }
+        _ => message::encode_push(push, &Vec::from_iter(ops.iter().map(|op| &op.bytes))).into(),
     }
 }
 

@@ -10,7 +10,8 @@ use super::op::Op;
 use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
 use crate::types::{
-    ElementEntry, Entry, IndexChange, Key, KeyStates, KeySummary, Siblings, Unreadable, score_index_diff,
+    CollectionType, ElementEntry, Entry, IndexChange, Key, KeyStates, KeySummary, Siblings, Unreadable,
+    score_index_diff,
 };
 
 /// About the memory that any changed record takes until it is stored.
@@ -159,7 +160,8 @@ impl KeyBefore {
             removals.push(scan.finish(&mut siblings.tally));
         }
         siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
-        changes.reserve_exact(records.len());
+        let members = entry.elements.iter().filter(|element| element.name.kind() == CollectionType::SortedSet);
+        changes.reserve_exact(records.len() + members.count());
         for ((ElementEntry { name, .. }, before), after) in entry.elements.iter().zip(stored).zip(records) {
             if before.is_empty() && after.is_empty() {
                 continue;

@@ -17,6 +17,7 @@
 
 mod file_reader;
 mod index;
+mod large_records;
 mod opening;
 mod read;
 mod record;

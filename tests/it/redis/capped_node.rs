@@ -1,12 +1,16 @@
 //! Nodes with 1 GiB of memory each. They run in containers of the image `CAUSEWAY_IMAGE`.
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::client::Client;
 use crate::support::api::Api;
 use crate::support::{free_ports, setting, until};
+
+/// A large command may have to wait for many others.
+const PATIENCE: Duration = Duration::from_secs(300);
 
 fn docker(arguments: &str) -> String {
     let output = Command::new("docker").args(arguments.split(' ')).output().expect("this test needs Docker");
@@ -51,7 +55,9 @@ impl CappedNode {
     }
 
     pub(super) fn client(&self) -> Client {
-        Client::connect(self.redis_port)
+        let client = Client::connect(self.redis_port);
+        client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        client
     }
 
     async fn until_ready(&self) {

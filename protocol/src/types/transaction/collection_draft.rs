@@ -117,7 +117,7 @@ impl CollectionDraft {
         if is_ordered && let Some(written) = element(&address, &change) {
             self.ordered.insert(written.ordered_address(), written);
         }
-        self.changes.elements.insert(address, change);
+        self.changes.elements.insert(address, change.into());
     }
 
     /// Returns the element that would be shown without a change. Only its place in the order is exact.
@@ -184,7 +184,7 @@ impl CollectionDraft {
         let removed: Vec<_> = self.ordered.keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
             let earlier = self.changes.elements[&address].clone();
-            self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..earlier });
+            self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..*earlier });
         }
     }
 

@@ -191,7 +191,7 @@ impl Keyspace<'_> {
         };
         let draft = if let Edit::Elements(draft) = self.edit_of(key) { Some(draft) } else { None };
         if let Some(earlier) = draft.and_then(|draft| draft.changes.elements.get(&slot.address)) {
-            let ElementChange { name: other, stored, value, edit, cause, ordinal } = earlier.clone();
+            let ElementChange { name: other, stored, value, edit, cause, ordinal } = ElementChange::clone(earlier);
             let is_taken = *other != *name && value.is_some();
             let value = value.filter(|_| !is_taken);
             return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ordinal, ..slot });

@@ -157,7 +157,8 @@ pub struct ElementChanges {
     pub(crate) kind: CollectionType,
     /// The collection that the transaction continues. `None`: it began the key anew.
     pub(crate) continued: Option<Collection>,
-    pub(crate) elements: BTreeMap<Name, ElementChange>,
+    /// Boxed, because a map takes room for eleven at once, and an op may change one element of many collections.
+    pub(crate) elements: BTreeMap<Name, Box<ElementChange>>,
     /// Set if the transaction took too many elements from the list that it continues to name them.
     pub(crate) trim: Option<ListTrim>,
     /// About their size in an op.

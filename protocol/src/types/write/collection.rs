@@ -82,6 +82,8 @@ fn finish_head(
 /// `times` are those of the new head.
 fn write_elements(entry: &mut EntryBuilder<'_>, changes: ElementChanges, times: &Arc<Meta>) {
     debug_assert!(times.since <= times.written);
+    entry.elements.reserve_exact(changes.elements.len());
+    entry.before.reserve_exact(changes.elements.len());
     for (address, change) in changes.elements {
         let element = element_entry(entry.next, changes.continued.as_ref(), address, &change, times);
         entry.push(element, change.stored);

@@ -27,8 +27,9 @@ use crate::storage::damage::DamageTracker;
 use crate::storage::disk::directory;
 use crate::storage::disk::record::Section;
 
-/// Writers wait when so many write buffers are not flushed yet.
+/// Writers wait when so many write buffers are not flushed yet, or so many bytes. One large op can overfill a buffer.
 const MAX_SEALED_BUFFERS: usize = 4;
+const MAX_SEALED_BYTES: u64 = 128 << 20;
 
 /// Level 0 is compacted when it has so many tables, two or three of each flush. That may rewrite all of the next level, which has
 /// room for as many.
@@ -189,7 +190,8 @@ impl Compactor {
     pub(crate) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
-            has_room && state.sealed.len() < MAX_SEALED_BUFFERS
+            let sealed_bytes: u64 = state.sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
+            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && sealed_bytes < MAX_SEALED_BYTES
         })
     }
 

@@ -18,6 +18,8 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::key_group::{GroupedKey, KeyGroup};
 
+/// More than the largest op writes with the default limits.
+const OVERFILL_BYTES: usize = 256 << 20;
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
 /// How many keys a listing copies while it holds a lock.
@@ -112,6 +114,10 @@ impl WriteBuffer {
                 None
             }
         };
+        if key.len() + value.len() > bytes.capacity() - bytes.len() {
+            // A large op overfills the buffer. Each move would leave a copy with the allocator; unused room takes no memory.
+            bytes.reserve(OVERFILL_BYTES);
+        }
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value);
         records.push(BufferedRecord { start, key_bytes, value_bytes, is_tombstone, is_newest: true, seqno, previous });
