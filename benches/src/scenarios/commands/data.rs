@@ -9,10 +9,11 @@ use super::servers::ComparedServers;
 const BATCH: u64 = 2_000;
 
 /// Key, command, and the number of elements in percent of the size.
-const COLLECTIONS: [(&str, &str, u64); 9] = [
+const COLLECTIONS: [(&str, &str, u64); 10] = [
     ("hash", "HSET", 100),
     ("set", "SADD", 100),
     ("zset", "ZADD", 100),
+    ("names", "ZADD", 100),
     ("list", "RPUSH", 100),
     ("hash30", "HSET", 30),
     ("set30", "SADD", 30),
@@ -33,6 +34,7 @@ pub(super) fn load(servers: &ComparedServers, cases: &[&CommandCase], size: u64)
     for (key, command, percent) in COLLECTIONS {
         let words = match command {
             "HSET" => with_value,
+            "ZADD" if key == "names" => |index| format!(" 0 {}", name(index)),
             "ZADD" => |index| format!(" {index} {}", name(index)),
             _ => |index| format!(" {}", name(index)),
         };

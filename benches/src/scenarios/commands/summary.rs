@@ -28,9 +28,9 @@ pub(super) struct CaseResult {
 }
 
 impl CaseResult {
-    /// A refused command has no cost to compare.
+    /// A refused command has no cost to compare, nor has one that the kernel has not counted yet.
     fn cost(&self) -> Option<f64> {
-        median(&self.cpu_micros).filter(|_| self.refusal.is_none())
+        median(&self.cpu_micros).filter(|micros| self.refusal.is_none() && *micros > 0.0)
     }
 
     fn ratio(&self) -> Option<f64> {
