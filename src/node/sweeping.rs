@@ -12,14 +12,16 @@ use crate::types::MinProtocol;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// With at most so many sweeps, the task pauses after each step for a multiple of its time. With more, it must catch up.
+/// With at most so many sweeps, the task pauses after each step for as long as that took. With more, it must catch up.
 const FEW_SWEEPS: usize = 4;
-const PAUSE_FACTOR: u32 = 4;
+/// While ops are written, the pauses are so many times as long.
+const BUSY_FACTOR: u32 = 4;
 
 impl NodeHandle {
     /// Never returns.
     pub async fn keep_sweeping(self) {
         let mut is_failing = false;
+        let mut position = 0;
         loop {
             let node = self.clone();
             let began = Instant::now();
@@ -28,9 +30,11 @@ impl NodeHandle {
                 tracing::warn!("can't free or migrate the records of elements; the node keeps trying: {error}");
             }
             is_failing = matches!(step, Ok(Err(_)));
+            let before = std::mem::replace(&mut position, self.view().position);
+            let pause = began.elapsed() * if position > before { BUSY_FACTOR } else { 1 };
             match step {
                 Ok(Ok(true)) if self.shared.storage.disk().sweeps() > FEW_SWEEPS => {}
-                Ok(Ok(true)) => sleep((PAUSE_FACTOR * began.elapsed()).min(CHECK_INTERVAL)).await,
+                Ok(Ok(true)) => sleep(pause.min(CHECK_INTERVAL)).await,
                 _ => sleep(CHECK_INTERVAL).await,
             }
         }
