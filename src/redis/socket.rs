@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::ServerState;
@@ -22,6 +23,8 @@ use super::stats::ServerStats;
 use crate::budget::{Budget, Lease};
 
 const READ_BYTES: usize = 64 << 10;
+/// After so many bytes of a large reply, the other connections of the thread get their turn.
+const WRITE_BYTES: usize = 128 << 10;
 /// Shorter chunks are joined, which saves system calls and bounds their number.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
 /// How long a connection that lacks memory waits until it looks at the budgets again.
@@ -121,13 +124,21 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut left = WRITE_BYTES;
         while !self.output.is_empty() {
             self.is_flushed = false;
-            match ready!(Pin::new(&mut self.stream).poll_write(context, self.output.front()))? {
+            if left == 0 {
+                // Unlike a plain wake-up, this lets the runtime look at the other sockets first.
+                let _ = pin!(yield_now()).poll(context);
+                return Poll::Pending;
+            }
+            let next = self.output.front();
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &next[..next.len().min(left)]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => {
                     self.stats.sent_bytes.add(written as u64);
                     self.output.advance(written);
+                    left -= written;
                 }
             }
         }

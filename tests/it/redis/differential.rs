@@ -156,11 +156,11 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions and scripts have tests of their own.
+    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel"]);
+    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel", "slowlog"]);
 }
 
 #[tokio::test]
