@@ -27,7 +27,7 @@ pub const WIDE: RedisLimits = RedisLimits {
     scripts: ScriptLimits { time: Duration::from_millis(20), memory_bytes: 1 << 20 },
 };
 const NARROW: RedisLimits =
-    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, result_bytes: 256, ..WIDE };
+    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, result_bytes: 1 << 10, ..WIDE };
 
 /// The ends of a connection that has no socket.
 pub const IN_MEMORY: Endpoints = Endpoints { remote: NOWHERE, local: NOWHERE, descriptor: -1 };

@@ -32,7 +32,7 @@ pub(super) const ORDINARY_BYTES: usize = 16 << 20;
 const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
 /// A write of many small things takes much more memory than their bytes, so each counts so much more.
-const KEY_OVERHEAD_BYTES: usize = 320;
+pub(super) const KEY_OVERHEAD_BYTES: usize = 320;
 const ELEMENT_OVERHEAD_BYTES: usize = 128;
 
 /// How many long reads run at once, and how many scans in short turns.

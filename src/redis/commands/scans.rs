@@ -11,6 +11,7 @@ use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
 use crate::redis::reply::{OK, Reply};
+use crate::redis::turn::KEY_OVERHEAD_BYTES;
 use crate::storage::{Snapshot, StoredKeys};
 use crate::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
 use crate::types::{DataType, Key, Keyspace, Outline, Siblings};
@@ -203,13 +204,16 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     }
     let after = if let Some(Unfinished::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
+    let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
         if item.is_some_and(|item| !matches!(item.data_type, DataType::Collection(_))) {
             call.keys.delete_stored(&key)?;
         } else {
             call.keys.delete(&key)?;
         }
-        if call.transaction.is_none() && (call.keys.is_full() || walk.read_bytes > MAX_READ_BYTES) {
+        op_bytes += KEY_OVERHEAD_BYTES + key.len();
+        let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
+        if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
             call.session.unfinished = Some(Unfinished::Flush(key));
             break;
         }

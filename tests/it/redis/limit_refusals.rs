@@ -63,6 +63,9 @@ async fn results_pass_up_to_their_limit() {
     client.expect_error("LRANGE l 0 11", RESULT);
     client.expect_error("MULTI; LRANGE l 0 10; LPOP l; EXEC", RESULT);
     client.expect("LLEN l", json!([12]));
+
+    client.call(&Vec::from_iter((0..300).map(|key| format!("SET k{key} v"))).join("; "));
+    client.expect("FLUSHDB; DBSIZE", json!(["+OK", 0]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
