@@ -1,8 +1,7 @@
 //! Logs messages of other versions that can't be read here, once for each kind of refusal.
 
 use std::collections::BTreeSet;
-
-use parking_lot::Mutex;
+use std::sync::{Mutex, PoisonError};
 
 use crate::format::FormatError;
 
@@ -18,7 +17,7 @@ impl VersionRefusals {
         if !error.is_of_another_version() {
             return;
         }
-        let mut logged = self.0.lock();
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) {
             tracing::warn!(%error, "refusing a message from a peer of another version: {error}");
         }

@@ -2,9 +2,7 @@
 //! numbers. Both drop only data below the lowest hold.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use parking_lot::Mutex;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The held positions, each with the number of its holds. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +18,7 @@ pub struct Hold {
 impl Holds {
     /// Holds a position. Reads it under the lock, so that [`lowest`](Self::lowest) can't pass it meanwhile.
     pub(super) fn hold(&self, position: impl FnOnce() -> u64) -> Hold {
-        let mut held = self.0.lock();
+        let mut held = self.lock();
         let position = position();
         *held.entry(position).or_default() += 1;
         Hold { position, holds: self.clone() }
@@ -28,9 +26,14 @@ impl Holds {
 
     /// Returns the lowest held position, but at most `limit`. Reads the limit under the lock.
     pub(super) fn lowest(&self, limit: impl FnOnce() -> u64) -> u64 {
-        let held = self.0.lock();
+        let held = self.lock();
         let limit = limit();
         held.keys().next().map_or(limit, |lowest| limit.min(*lowest))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
+        // A panic can't leave the map inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -42,7 +45,7 @@ impl Clone for Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        let mut held = self.holds.0.lock();
+        let mut held = self.holds.lock();
         if let Some(holders) = held.get_mut(&self.position) {
             *holders -= 1;
             if *holders == 0 {

@@ -10,7 +10,6 @@
 pub mod ancestry;
 pub mod backup;
 pub mod base;
-pub mod block_counts;
 pub mod checkpoint;
 pub mod context;
 mod dto;

@@ -1,17 +1,17 @@
 //! Sorted sets. Their unions, intersections and differences are in [`combinations`](super::combinations).
 
 use std::ops::Bound;
+use std::sync::Arc;
 
-use super::elements;
+use super::elements::{self, ElementList};
 use super::ordered::{self, RangeRemoval, Ranks};
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping};
 use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::redis::numbers::{double, integer, lenient_double};
-use crate::redis::reply::Reply;
+use crate::redis::reply::{Reply, Resp};
 use crate::security::auth::Scope;
 use crate::types::CollectionType::SortedSet;
-use crate::types::{End, Score, Span};
+use crate::types::{Element, End, Score, Span};
 
 #[derive(Default)]
 struct AddFlags {
@@ -112,7 +112,11 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
     call.keys.collection(&key, SortedSet)?;
     let popped = ordered::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
-    Ok(if count.is_some() { popped.listed(call.session.resp) } else { popped.grouped(Grouping::Flat) })
+    Ok(elements::listed(
+        popped.into_iter().map(elements::pair),
+        true,
+        if count.is_some() { call.session.resp } else { Resp::Two },
+    ))
 }
 
 /// What the bounds of a range are.
@@ -150,7 +154,13 @@ fn span(by: RangeBy, min: &[u8], max: &[u8]) -> Result<Span> {
 /// `ZCOUNT` and `ZLEXCOUNT`.
 pub(super) fn count(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let (key, span) = (call.key()?, span(by, call.bytes()?, call.bytes()?)?);
-    Ok(call.keys.count(&key, &span)?.cast_signed().into())
+    if span.is_all() {
+        return Ok(call.keys.len(&key, SortedSet)?.cast_signed().into());
+    }
+    let mut members = call.keys.span(&key, &span, End::First)?;
+    members
+        .try_fold(0, |count, member| member.map_err(Into::into).and(call.check_duration()).map(|()| count + 1))
+        .map(Reply::Integer)
 }
 
 /// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`.
@@ -166,9 +176,9 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     Ok(removed?.cast_signed().into())
 }
 
-/// Takes the key, the bounds and the options of a range. Returns its members. `fixed` has
+/// Takes the key, the bounds and the options of a range. Returns its members, and whether their scores are wanted. `fixed` has
 /// the options that are part of the command's name.
-fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<ElementList> {
+fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<(Vec<Element>, bool)> {
     let (key, start, stop) = (call.key()?, call.bytes()?, call.bytes()?);
     let ((mut by, mut from), mut with_scores, mut offset, mut limit) = (fixed.unzip(), false, 0, -1);
     while let Some(option) = call.option() {
@@ -182,7 +192,6 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
         }
     }
     let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(End::First));
-    let columns = Columns::of(SortedSet, with_scores || stores);
     let members = match by {
         RangeBy::Rank if limit != -1 => {
             return Err(error("syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"));
@@ -192,45 +201,51 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
         }
         RangeBy::Rank => {
             let (start, stop) = integer(start).zip(integer(stop)).ok_or(NOT_AN_INTEGER)?;
-            by_rank(call, &key, Ranks(start, stop), from, columns)?
+            by_rank(call, &key, Ranks(start, stop), from)?
         }
         _ => {
             let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
-            let members = call.keys.span_after(&key, &span, from, u64::try_from(offset).unwrap_or(0))?;
+            let mut members = call.keys.span(&key, &span, from)?;
+            members.by_ref().take(usize::try_from(offset).unwrap_or(0)).try_for_each(|it| it.map(drop))?;
             let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
-            ElementList::of(call.turn, columns, members.take(limit))?
+            ElementList::of(call, members.take(limit))?
         }
     };
-    Ok(members)
+    Ok((members, with_scores))
 }
 
-fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End, columns: Columns) -> Result<ElementList> {
+fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End) -> Result<Vec<Element>> {
     let length = call.keys.len(key, SortedSet)?;
     let ranks = ranks.within(length);
     if from == End::First {
-        return ordered::ranked(call, key, SortedSet, ranks, columns);
+        return ordered::ranked(call, key, SortedSet, ranks);
     }
-    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start, columns)?;
+    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start)?;
     members.reverse();
     Ok(members)
 }
 
 /// `ZRANGE` and its older forms.
 pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Reply> {
-    Ok(take_range(call, fixed, false)?.listed(call.session.resp))
+    let (members, with_scores) = take_range(call, fixed, false)?;
+    Ok(elements::listed(members.into_iter().map(elements::pair), with_scores, call.session.resp))
 }
 
 pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
-    let (key, members) = (call.key()?, take_range(call, None, true)?);
-    store(call, &key, &members)
+    let (key, (members, _)) = (call.key()?, take_range(call, None, true)?);
+    store(call, &key, members.iter().map(|member| (member.name.clone(), member.score())))
 }
 
 /// Replaces the value of a key with these members.
-pub(super) fn store(call: &mut Call, key: &str, members: &ElementList) -> Result<Reply> {
-    call.keys.check_room_for(members.len())?;
+pub(super) fn store(
+    call: &mut Call,
+    key: &str,
+    members: impl ExactSizeIterator<Item = (Arc<[u8]>, Score)>,
+) -> Result<Reply> {
+    let count = members.len();
     call.keys.delete(key)?;
-    for (index, name) in members.names().enumerate() {
-        call.keys.put_score(key, name, members.score(index))?;
+    for (name, score) in members {
+        call.keys.put_score(key, &name, score)?;
     }
-    Ok(members.len().into())
+    Ok(count.into())
 }

@@ -16,10 +16,9 @@ mod registry;
 mod subscriber;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, mpsc};
 use std::thread;
 
-use parking_lot::{RwLock, RwLockReadGuard};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
 
@@ -53,7 +52,7 @@ struct BrokerState {
 
 impl BrokerState {
     fn registry(&self) -> RwLockReadGuard<'_, Registry> {
-        self.registry.read()
+        self.registry.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -22,15 +22,7 @@ use super::keys::{KeyId, SigningKey};
 pub struct Digest(pub(super) [u8; 32]);
 
 pub fn digest(body: &[u8]) -> Digest {
-    digest_of_parts(&[body])
-}
-
-pub fn digest_of_parts(body: &[impl AsRef<[u8]>]) -> Digest {
-    let mut hasher = blake3::Hasher::new();
-    for part in body {
-        hasher.update(part.as_ref());
-    }
-    Digest(hasher.finalize().into())
+    Digest(blake3::hash(body).into())
 }
 
 /// Identifies a receiving process: random bits of the process, and how often it has changed its challenge.

@@ -1,9 +1,8 @@
 //! The receiver's side: verifies a request by its head, then its body piece by piece, and signs the answer.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use blake3::Hasher;
-use parking_lot::Mutex;
 
 use super::header::{self, Challenge, Digest, PeerHeader, SignedHeader};
 use super::keys::{KeyId, SharedKeyring, SigningKey};
@@ -151,8 +150,8 @@ impl RequestVerifier {
         Ok(Some((claim, key.clone())))
     }
 
-    fn replays(&self) -> parking_lot::MutexGuard<'_, ReplayFilter> {
-        self.replays.lock()
+    fn replays(&self) -> std::sync::MutexGuard<'_, ReplayFilter> {
+        self.replays.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -29,11 +29,9 @@ impl DiskStorage {
         Ok(())
     }
 
-    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, one for a migration,
-    /// and one for each collection whose counts need a walk.
+    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, and one for a migration.
     pub fn sweeps(&self) -> usize {
-        let published = self.shared.published.load();
-        published.engine().sweeps.len() + published.engine().counts.unfinished()
+        self.shared.published.load().engine().sweeps.len()
     }
 
     /// Takes one step of a sweep. Returns `false` if there is none, or the disk has no room for it. Commits wait only for a
@@ -42,15 +40,11 @@ impl DiskStorage {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
         let engine = keys.engine();
-        let has_counted = engine.continue_counts();
-        if has_counted {
-            self.publish(&commits);
-        }
-        let Some(mut step) = SweepStep::begin(engine) else { return Ok(has_counted) };
+        let Some(mut step) = SweepStep::begin(engine) else { return Ok(false) };
         drop(commits);
         engine.compactor.wait_for_room()?;
         if !engine.has_room_to_flush() {
-            return Ok(has_counted);
+            return Ok(false);
         }
         step.search(engine)?;
         let commits = self.lock_commits()?;

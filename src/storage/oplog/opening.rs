@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-
-use parking_lot::RwLock;
+use std::sync::{Arc, RwLock};
 
 use super::index::{LogIndex, LogPlace};
 use super::record::{self, LogRecord};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::address::{End, Key, Name};
 use super::data_type::{CollectionType, MinProtocol};
 use super::expiry::Expiry;
-use super::key_cause::KeyCause;
 use super::meta::Meta;
 use super::value::Value;
 use crate::causality::{Dot, SeenOps};
@@ -15,7 +14,6 @@ use crate::causality::{Dot, SeenOps};
 const ENTRY_BYTES: usize = 64;
 const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
-const ORDINAL_BYTES: usize = 9;
 const RESET_BYTES: usize = 72;
 const PART_BYTES: usize = 88;
 const DOT_BYTES: usize = 24;
@@ -37,7 +35,6 @@ pub struct Entry {
     pub elements: Vec<ElementEntry>,
     /// At most one for each type.
     pub removals: Vec<BulkRemoval>,
-    pub cause: Option<KeyCause>,
 }
 
 /// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
@@ -113,7 +110,6 @@ impl Entry {
             meta: None,
             elements: Vec::new(),
             removals: Vec::new(),
-            cause: None,
         }
     }
 
@@ -162,7 +158,7 @@ impl Entry {
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        if !self.removals.is_empty() || self.cause.is_some() {
+        if !self.removals.is_empty() {
             return MinProtocol::V5;
         }
         let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
@@ -179,10 +175,8 @@ impl Entry {
 }
 
 fn sibling_bytes(value: Option<&Value>, meta: Option<&Meta>) -> usize {
-    let of_meta = |meta: &Meta| {
-        let ordinal = if meta.ordinal > 0 { ORDINAL_BYTES } else { 0 };
-        META_BYTES + ordinal + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len()
-    };
+    let of_meta =
+        |meta: &Meta| META_BYTES + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len();
     let of_value = if let Some(Value::Part(_)) = value { PART_BYTES } else { value.map_or(0, Value::stored_bytes) };
     of_value + meta.map_or(0, of_meta)
 }

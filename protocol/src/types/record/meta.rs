@@ -20,20 +20,10 @@ pub struct Meta {
     pub is_apart: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
-    /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that were
-    /// added before protocol 5 have 0.
-    pub ordinal: u64,
 }
 
-pub(super) static NO_META: Meta = Meta {
-    since: WallMs(0),
-    written: WallMs(0),
-    resets: Vec::new(),
-    name: None,
-    is_apart: false,
-    over: Hlc(0),
-    ordinal: 0,
-};
+pub(super) static NO_META: Meta =
+    Meta { since: WallMs(0), written: WallMs(0), resets: Vec::new(), name: None, is_apart: false, over: Hlc(0) };
 
 impl Meta {
     /// Returns the form in which siblings have it: `None` if it says nothing.
@@ -42,8 +32,7 @@ impl Meta {
     }
 
     pub(super) fn min_protocol(&self) -> MinProtocol {
-        let of_ordinal = if self.ordinal > 0 { MinProtocol::V5 } else { MinProtocol::V4 };
-        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(of_ordinal, MinProtocol::max)
+        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(MinProtocol::V4, MinProtocol::max)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -51,14 +40,11 @@ impl Meta {
     }
 
     pub(crate) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
-        let Self { since, written, resets, name, is_apart, over, ordinal } = self;
+        let Self { since, written, resets, name, is_apart, over } = self;
         field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
         field(name.as_deref().unwrap_or_default());
         for Reset { part, run, total, at } in resets {
             field(format!("{part} {run} {total} {}", at.0).as_bytes());
-        }
-        if *ordinal > 0 {
-            field(&ordinal.to_be_bytes());
         }
     }
 }

@@ -8,6 +8,5 @@ mod garbage;
 mod legacy;
 mod node;
 mod records;
-mod redis_order;
 mod removals;
 mod transactions;

@@ -6,8 +6,8 @@ use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Cause, CollectionType, End, MinProtocol, Name, NameRange, Siblings, Unreadable};
-use crate::types::view::{Collection, Element, ShownValue, Walk};
+use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings};
+use crate::types::view::{Collection, Element, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
 pub(super) type Elements<'a> = Box<dyn Iterator<Item = Result<Element>> + 'a>;
@@ -28,7 +28,6 @@ pub(super) struct ElementSlot<'a> {
     /// What earlier commands of the transaction did to the element.
     pub(super) edit: Option<ElementEdit>,
     cause: Option<Cause>,
-    ordinal: u64,
 }
 
 /// What a command makes of an element.
@@ -91,9 +90,7 @@ impl Keyspace<'_> {
             stored = draft.changes.continued.as_ref().filter(|_| !draft.has_trimmed(&address));
         }
         let Some(collection) = stored else { return Ok(None) };
-        let value = collection.get(key, self.records, name)?;
-        self.step(value.as_deref().map_or(0, <[u8]>::len))?;
-        Ok(value)
+        Ok(collection.get(key, self.records, name)?)
     }
 
     /// Iterates over the elements in a range of this type.
@@ -101,19 +98,14 @@ impl Keyspace<'_> {
         let item = self.collection(key, kind)?;
         Ok(match (item.as_ref().and_then(Item::collection), self.edit_of(key)) {
             (None, _) => Box::new(std::iter::empty()),
-            (Some(_), Edit::Elements(draft)) => Box::new(self.metered(draft.walk(key, self.records, range))),
-            (Some(stored), _) => Box::new(self.metered(stored.walk(key, self.records, range)).take(stored.most())),
+            (Some(_), Edit::Elements(draft)) => {
+                Box::new(draft.walk(key, self.records, range).filter_map(|record| match record {
+                    Ok((_, element)) => element.map(Ok),
+                    Err(error) => Some(Err(error.into())),
+                }))
+            }
+            (Some(stored), _) => Box::new(stored.elements(key, self.records, range).map(|element| Ok(element?))),
         })
-    }
-
-    /// Iterates over the elements of a walk, and counts a step for each record, also for a hidden one.
-    fn metered<'w>(&'w self, walk: Walk<'w>) -> impl Iterator<Item = Result<Element>> + 'w {
-        let step = |record: Result<(Name, Option<Element>), Unreadable>| {
-            let (_, element) = record?;
-            self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
-            Ok(element)
-        };
-        walk.map(step).filter_map(Result::transpose)
     }
 
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
@@ -187,14 +179,13 @@ impl Keyspace<'_> {
             value: None,
             edit: None,
             cause: None,
-            ordinal: 0,
         };
         let draft = if let Edit::Elements(draft) = self.edit_of(key) { Some(draft) } else { None };
         if let Some(earlier) = draft.and_then(|draft| draft.changes.elements.get(&slot.address)) {
-            let ElementChange { name: other, stored, value, edit, cause, ordinal } = ElementChange::clone(earlier);
+            let ElementChange { name: other, stored, value, edit, cause } = earlier.clone();
             let is_taken = *other != *name && value.is_some();
             let value = value.filter(|_| !is_taken);
-            return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ordinal, ..slot });
+            return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ..slot });
         }
         let has_records = match &slot.continued {
             Some(collection) => collection.records > 0,
@@ -207,7 +198,6 @@ impl Keyspace<'_> {
             && !draft.is_some_and(|draft| draft.has_trimmed(&slot.address))
         {
             slot.value = collection.value(name, &slot.stored);
-            slot.ordinal = collection.ordinal(&slot.stored);
             let other = slot.stored.long_name().filter(|other| ***other != *name);
             slot.is_taken = other.is_some_and(|other| collection.value(other, &slot.stored).is_some());
         }
@@ -224,7 +214,7 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_element(&mut self, slot: ElementSlot<'_>, new: NewElement) -> Result<()> {
-        let ElementSlot { key, mut item, continued, name, address, mut stored, mut ordinal, .. } = slot;
+        let ElementSlot { key, item, continued, name, address, mut stored, .. } = slot;
         let NewElement { value, edit, mut cause } = new;
         let kind = address.kind();
         let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
@@ -241,11 +231,8 @@ impl Keyspace<'_> {
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) {
             stored = stored.outlined(|_| true);
         }
-        if growth > 0 && kind == CollectionType::Hash && self.op.writable >= MinProtocol::V5 {
-            ordinal = take_ordinal(&mut item);
-        }
         let mut draft = self.take_collection_draft(key, kind, continued);
-        draft.insert(address, ElementChange { name: name.into(), value, edit, cause, ordinal, stored });
+        draft.insert(address, ElementChange { name: name.into(), value, edit, cause, stored });
         self.put_collection_draft(key, item, draft, growth)
     }
 
@@ -292,7 +279,7 @@ impl Keyspace<'_> {
     pub fn elements_to_write(&self, key: &str, kind: CollectionType) -> Result<Vec<Element>> {
         let mut all = Vec::new();
         let mut bytes = 0;
-        for element in self.elements_in_redis_order(key, kind)? {
+        for element in self.elements(key, kind, &NameRange::of(kind))? {
             let element = element?;
             bytes += ELEMENT_BYTES + element.name.len() + element.value.len();
             self.check(Limit::OpBytes, bytes)?;
@@ -300,13 +287,4 @@ impl Keyspace<'_> {
         }
         Ok(all)
     }
-}
-
-/// Returns the ordinal for a new field of a hash, which begins here if the key has no value.
-fn take_ordinal(item: &mut Option<Item>) -> u64 {
-    let empty = || ShownValue::Collection(Collection::empty(CollectionType::Hash));
-    let item = item.get_or_insert_with(|| Item { value: empty(), expiry: ExpiryChange::UNLIMITED });
-    let ShownValue::Collection(hash) = &mut item.value else { unreachable!("the key's type was checked") };
-    hash.last_ordinal = hash.last_ordinal.saturating_add(1);
-    hash.last_ordinal
 }

@@ -115,9 +115,7 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
                 ttl: ttl.map(millis),
                 replaces_others: *replaces_others,
             },
-            Change::Elements(..) | Change::Caused(..) => {
-                unreachable!("extended schedules have the forms of protocol 3")
-            }
+            Change::Elements(..) => unreachable!("extended schedules have no collections"),
             Change::RemoveExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
                 journal::Change::Remove(entries.flat_map(|Entry { replaces, .. }| replaces).copied().map(dot).collect())

@@ -34,11 +34,7 @@ impl World {
                 }
                 Change::Add(_) => coverage.count("transaction added"),
                 Change::Touch(_) => coverage.count("transaction renewed"),
-                Change::Set(..)
-                | Change::Delete
-                | Change::Elements(..)
-                | Change::RemoveExpired(_)
-                | Change::Caused(..) => {}
+                Change::Set(..) | Change::Delete | Change::Elements(..) | Change::RemoveExpired(_) => {}
             }
         }
         Write { messages, ..Write::new(changes) }
