@@ -19,11 +19,12 @@ use causeway::listen::Workers;
 use causeway::node::{self, AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics};
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
-use causeway::replica::{ReplicaOptions, Seed};
+use causeway::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
 use causeway::replication::{self, EndpointOptions, SenderOptions};
 use causeway::security::secrets;
 use causeway::signals::Signals;
 use causeway::storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
+use causeway::types::RemovalBudgets;
 use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
@@ -173,8 +174,12 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let workers = Workers::start(available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
-    let endpoint =
-        EndpointOptions { keys, boot: getrandom::u64()?, metrics: replication::GuardMetrics::register(&registry) };
+    let endpoint = EndpointOptions {
+        keys,
+        boot: getrandom::u64()?,
+        max_op_bytes: max_op_bytes(&config),
+        metrics: replication::GuardMetrics::register(&registry),
+    };
     let api = HttpOptions {
         sampler: telemetry.sampler(),
         tls: tls.clients().is_some(),
@@ -227,6 +232,7 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
         replica: ReplicaOptions {
             removed: config.removed.clone(),
             max_siblings: config.limits.siblings,
+            max_op_bytes: max_op_bytes(config),
             max_waiting_ops: config.replication.delivery_buffer_ops,
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
             dot_cache_bytes,
@@ -252,6 +258,11 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
 /// Returns an absolute path: its meaning does not depend on the working directory.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Besides what its commands write, an op has the resets of its removals.
+fn max_op_bytes(config: &Config) -> usize {
+    (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }
 
 fn admission(config: &Config) -> AdmissionLimit {

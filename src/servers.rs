@@ -203,13 +203,12 @@ fn redis_options(
     answers: Arc<Budget>,
     registry: &Registry,
 ) -> RedisOptions {
-    let http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes, .. } = api.limits;
-    // One command can read what one command can write.
-    let answer_bytes = answer_bytes.max(request_bytes);
+    let http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, .. } = api.limits;
+    let result_bytes = config.max_result_bytes;
     let scripts =
         ScriptLimits { time: Duration::from_millis(config.max_script_ms), memory_bytes: config.max_script_bytes };
     RedisOptions {
-        limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, answer_bytes, scripts },
+        limits: RedisLimits { key_bytes, value_bytes, request_bytes, entries, result_bytes, scripts },
         bodies,
         answers,
         pubsub_bytes: config.max_pubsub_bytes,

@@ -30,7 +30,7 @@ pub struct Options {
     /// How many ops a node misses while it is away, and how many values expire.
     pub ops: u64,
     pub nodes: Vec<usize>,
-    /// The largest number of keys in `keys` and `copy`.
+    /// The largest number of keys in `keys`, `copy` and `commands`.
     pub keys: u64,
     pub binary: PathBuf,
     /// Another build to compare with.

@@ -9,6 +9,7 @@
 pub mod bench;
 pub mod client;
 pub mod comparison;
+pub mod container;
 pub mod core;
 pub mod instructions;
 pub mod load;

@@ -38,7 +38,7 @@ struct Arguments {
     /// The cluster sizes of `fan-out`.
     #[arg(long, value_delimiter = ',', default_value = "3,5,10,25,50")]
     nodes: Vec<usize>,
-    /// The largest number of keys in `keys` and `copy`.
+    /// The largest number of keys in `keys`, `copy` and `commands`.
     #[arg(long, default_value_t = 10_000_000)]
     keys: u64,
     /// Writes all measurements to this file, as JSON.

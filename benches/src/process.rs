@@ -29,7 +29,7 @@ impl Process {
     /// Starts a program, which writes its output to a file in `directory`.
     ///
     /// The program runs under `bench child`, which makes the kernel kill it when the driver ends for any reason. So the
-    /// driver's main thread must call this.
+    /// driver's main thread must call this. The program's input stays open and empty until then.
     pub fn start(name: &str, directory: &Path, command: &Command) -> Result<Self> {
         fs::create_dir_all(directory)?;
         let log = directory.join(format!("{name}.log"));
@@ -45,7 +45,7 @@ impl Process {
         for (variable, value) in command.get_envs() {
             wrapped.env(variable, value.context("variables are only set")?);
         }
-        let child = wrapped.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).spawn();
+        let child = wrapped.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).spawn();
         Ok(Self { child: child.with_context(|| format!("{name} can't be started"))?, name: name.to_owned(), log })
     }
 
@@ -203,6 +203,11 @@ pub fn memory(process: u32) -> Result<Memory> {
         Ok(line.trim_start_matches(':').trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
     };
     Ok(Memory { resident: field("VmRSS")?, anonymous: field("RssAnon")?, peak: field("VmHWM")? })
+}
+
+/// Lets the [peak](Memory::peak) of a process begin again.
+pub fn reset_peak(process: u32) -> io::Result<()> {
+    fs::write(format!("/proc/{process}/clear_refs"), "5")
 }
 
 /// The disk space of all files below a directory. Files that disappear meanwhile don't count.

@@ -161,6 +161,11 @@ impl Spread {
     }
 }
 
+/// Returns `None` if there are no values.
+pub fn median(values: &[f64]) -> Option<f64> {
+    (!values.is_empty()).then(|| Spread::of(values).median)
+}
+
 fn show(values: &[f64]) -> String {
     let Spread { median, least, most } = Spread::of(values);
     match values.len() {

@@ -30,9 +30,40 @@ impl RespClient {
 
     /// Sends all commands at once, and then reads their replies.
     pub fn pipeline(&mut self, commands: &[String]) -> Result<Vec<Value>> {
-        let bytes: String = commands.iter().map(|command| encode(command)).collect();
-        self.0.get_mut().write_all(bytes.as_bytes())?;
+        self.send(commands)?;
         commands.iter().map(|_| self.reply()).collect()
+    }
+
+    /// Like [`pipeline`](Self::pipeline), but passes on each string, number and length of an array, and keeps none.
+    pub fn skim(&mut self, commands: &[String], mut take: impl FnMut(&[u8])) -> Result<()> {
+        self.send(commands)?;
+        let mut line = String::new();
+        let mut string = Vec::new();
+        let mut missing = commands.len();
+        while missing > 0 {
+            missing -= 1;
+            line.clear();
+            self.0.read_line(&mut line)?;
+            match line.trim_end().split_at_checked(1).context("the server closed the connection")? {
+                ("-", error) => bail!("{error}"),
+                ("$", length) if length != "-1" => {
+                    string.resize(length.parse::<usize>()? + 2, 0);
+                    self.0.read_exact(&mut string)?;
+                    take(&string);
+                }
+                ("*", count) if count != "-1" => {
+                    missing += count.parse::<usize>()?;
+                    take(line.as_bytes());
+                }
+                _ => take(line.as_bytes()),
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, commands: &[String]) -> Result<()> {
+        let bytes: String = commands.iter().map(|command| encode(command)).collect();
+        Ok(self.0.get_mut().write_all(bytes.as_bytes())?)
     }
 
     fn reply(&mut self) -> Result<Value> {

@@ -52,6 +52,12 @@ impl Usage {
         Ok(usage)
     }
 
+    /// Returns the microseconds of CPU that the present threads have used since `before`.
+    pub fn cpu_micros_since(&self, before: &Self) -> f64 {
+        let earlier = |id| before.threads.get(id).map_or(0.0, |used| used.running_ns);
+        self.threads.iter().map(|(id, used)| used.running_ns - earlier(id)).sum::<f64>() / 1e3
+    }
+
     /// Adds to a row what each request has used since `before`.
     pub fn report(&self, before: &Self, requests: u64, row: &mut Row) {
         let mut add = |metric: &str, all: f64| row.add(metric, all / requests as f64);

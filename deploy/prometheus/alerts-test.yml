@@ -426,6 +426,21 @@ tests:
               summary: "a can't remove expired values"
               runbook: docs/alerts.md#causewayremovalstalled
 
+  - name: one command over a limit
+    interval: 1m
+    input_series:
+      - {series: 'causeway_redis_limit_refusals_total{instance="a",setting="CAUSEWAY_MAX_ENTRIES"}', values: '0x5 1x30'}
+    alert_rule_test:
+      - {alertname: CausewayLimitRefusals, eval_time: 5m}
+      - alertname: CausewayLimitRefusals
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, setting: CAUSEWAY_MAX_ENTRIES}
+            exp_annotations:
+              summary: "A limit of a refuses Redis commands: CAUSEWAY_MAX_ENTRIES"
+              runbook: docs/alerts.md#causewaylimitrefusals
+      - {alertname: CausewayLimitRefusals, eval_time: 25m}
+
   - name: one job that two nodes have popped
     interval: 1m
     input_series:

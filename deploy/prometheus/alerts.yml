@@ -196,6 +196,13 @@ groups:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
           runbook: docs/alerts.md#causewaydoublepops
 
+      - alert: CausewayLimitRefusals
+        expr: increase(causeway_redis_limit_refusals_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A limit of {{ $labels.instance }} refuses Redis commands: {{ $labels.setting }}"
+          runbook: docs/alerts.md#causewaylimitrefusals
+
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
         labels: {severity: warning}

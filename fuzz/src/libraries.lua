@@ -77,6 +77,9 @@ for index = 1, values and values.n or 0 do
 end
 record(pcall(cmsgpack.unpack_one, input))
 
+-- The compiler takes or refuses any text.
+loadstring(input)
+
 -- The format ends at the first zero byte, and the data follows it.
 local format, data = input:match("^(%Z*)%z?(.*)")
 local length = #report

@@ -23,11 +23,11 @@ pub const WIDE: RedisLimits = RedisLimits {
     value_bytes: 64 << 10,
     request_bytes: 256 << 10,
     entries: 10_000,
-    answer_bytes: 256 << 10,
+    result_bytes: 256 << 10,
     scripts: ScriptLimits { time: Duration::from_millis(20), memory_bytes: 1 << 20 },
 };
 const NARROW: RedisLimits =
-    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, answer_bytes: 256, ..WIDE };
+    RedisLimits { key_bytes: 8, value_bytes: 48, request_bytes: 1 << 10, entries: 3, result_bytes: 1 << 10, ..WIDE };
 
 /// The ends of a connection that has no socket.
 pub const IN_MEMORY: Endpoints = Endpoints { remote: NOWHERE, local: NOWHERE, descriptor: -1 };

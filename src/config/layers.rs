@@ -101,7 +101,12 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "max_request_bytes",
         Some("16777216"),
-        "Longest request body, Redis command or transaction, at most 33554432",
+        "Longest request body, Redis command or transaction, at most 134217728",
+    ),
+    setting(
+        "max_result_bytes",
+        None,
+        "Largest write or reply of a Redis command, transaction or script; by default five times the longest request, and at least 83886080",
     ),
     setting(
         "resolve",
@@ -115,8 +120,8 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("max_connections", Some("4096"), "Maximum open connections on each HTTP port"),
     setting("redis_max_connections", Some("10240"), "Maximum open connections on the Redis port"),
-    setting("max_script_ms", Some("1000"), "Time limit of a Lua script; other writes wait for it"),
-    setting("max_script_bytes", Some("12582912"), "Memory limit of a Lua script"),
+    setting("max_script_ms", Some("5000"), "Time limit of a Lua script; other writes wait for it"),
+    setting("max_script_bytes", Some("100663296"), "Memory limit of a Lua script"),
     setting(
         "min_free_bytes",
         Some("1073741824"),
@@ -133,7 +138,7 @@ pub const SETTINGS: &[Setting] = &[
         "Memory for caches: 2/9 for frequently read keys, 1/9 for small collections, 3/9 each for versions of keys and for blocks on disk",
     ),
     // Tuning: few deployments need the rest.
-    setting("max_entries", Some("100000"), "Maximum number of entries in a write"),
+    setting("max_entries", Some("250000"), "Maximum number of entries in a write"),
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
     setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
     setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
@@ -253,6 +258,10 @@ impl MergedValues {
     /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.
     pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
         self.number(key, range).unwrap_or(0)
+    }
+
+    pub(super) fn optional_limit(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
+        self.merged.contains_key(key).then(|| self.limit(key, range))
     }
 
     fn required(&mut self, key: &str, expected: &str) -> Option<&Value> {

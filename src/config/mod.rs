@@ -70,6 +70,8 @@ pub struct Config {
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,
     pub redis_max_connections: usize,
+    /// The largest write and the largest reply of a Redis command.
+    pub max_result_bytes: usize,
     pub max_script_ms: u64,
     pub max_script_bytes: usize,
     /// How many bytes the bodies of all requests in progress may have together.
@@ -199,11 +201,12 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let hosts = hosts::take(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
     let default_format = if terminal { LogFormat::Pretty } else { LogFormat::Json };
+    let limits = take_limits(values);
     Some(Config {
         log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
         log_format: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(default_format),
         traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
-        limits: take_limits(values),
+        limits,
         replication: take_replication(values),
         waiting: take_waiting(values),
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
@@ -216,7 +219,8 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
             .flatten()
             .unwrap_or_default(),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
-        max_script_ms: values.limit("max_script_ms", 10..=5_000),
+        max_result_bytes: take_result_bytes(values, limits),
+        max_script_ms: values.limit("max_script_ms", 10..=60_000),
         max_script_bytes: values.limit("max_script_bytes", 1 << 20..=1 << 30) as usize,
         max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
         max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
@@ -277,12 +281,18 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
     }
 }
 
+/// The default has room for all that the longest request can ask to write.
+fn take_result_bytes(values: &mut MergedValues, limits: Limits) -> usize {
+    let configured = values.optional_limit("max_result_bytes", 1 << 16..=640 << 20);
+    configured.map_or((5 * limits.request_bytes).max(80 << 20), |bytes| bytes as usize)
+}
+
 fn take_limits(values: &mut MergedValues) -> Limits {
     Limits {
         key_bytes: values.limit("max_key_bytes", 1..=LONGEST_KEY_BYTES) as usize,
         value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
-        request_bytes: values.limit("max_request_bytes", 1 << 10..=32 << 20) as usize,
-        entries: values.limit("max_entries", 1..=1_000_000) as usize,
+        request_bytes: values.limit("max_request_bytes", 1 << 10..=128 << 20) as usize,
+        entries: values.limit("max_entries", 1..=4_000_000) as usize,
         siblings: values.limit("max_siblings", 1..=10_000) as usize,
     }
 }

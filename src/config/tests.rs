@@ -53,7 +53,7 @@ fn only_id_and_peers_are_required() {
     assert_eq!(config.data_dir, PathBuf::from("causeway-data/0"));
     assert_eq!(config.log_format, LogFormat::Json);
     let limits =
-        Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 100_000, siblings: 64 };
+        Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 250_000, siblings: 64 };
     assert_eq!(config.limits, limits);
     let replication = Replication {
         forward_after_ms: 500,
@@ -150,7 +150,7 @@ fn every_problem_is_listed_at_once() {
         ("CAUSEWAY_CLUSTER", "two words"),
         ("CAUSEWAY_PEERS", "0=http://a:1,1=http://b,0=http://c:1,2=ftp://d:1,zero"),
         ("CAUSEWAY_LISTEN", "8000"),
-        ("CAUSEWAY_MAX_REQUEST_BYTES", "33554433"),
+        ("CAUSEWAY_MAX_REQUEST_BYTES", "134217729"),
         ("CAUSEWAY_MAX_KEY_BYTES", "1e3"),
         ("CAUSEWAY_LOG_FORMAT", "xml"),
         ("CAUSEWAY_TRACES_URL", "http://localhost:16686/trace/"),
@@ -170,10 +170,10 @@ fn every_problem_is_listed_at_once() {
         "CAUSEWAY_PEERS is '0=http://c:1': expected each id once",
         "CAUSEWAY_PEERS is '2=ftp://d:1': expected ID=http://HOST:PORT",
         "CAUSEWAY_PEERS is 'zero': expected ID=http://HOST:PORT",
+        "CAUSEWAY_MAX_KEY_BYTES is '1e3': expected a whole number from 1 to 65534",
+        "CAUSEWAY_MAX_REQUEST_BYTES is '134217729': expected a whole number from 1024 to 134217728",
         "CAUSEWAY_LOG_FORMAT is 'xml': expected pretty or json",
         "CAUSEWAY_TRACES_URL is 'http://localhost:16686/trace/': expected an http:// or https:// address with {trace_id} in it",
-        "CAUSEWAY_MAX_KEY_BYTES is '1e3': expected a whole number from 1 to 65534",
-        "CAUSEWAY_MAX_REQUEST_BYTES is '33554433': expected a whole number from 1024 to 33554432",
     ];
     assert_eq!(problems.len(), starts.len(), "{problems:#?}");
     for (problem, start) in problems.iter().zip(starts) {

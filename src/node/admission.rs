@@ -4,11 +4,12 @@
 //! waits for its turn, and any other request is refused at once. While the disk answers every request late, there are
 //! only [`FEW`] permits.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::lock;
+use parking_lot::Mutex;
+
 use crate::budget::{Budget, Lease, Waitlist};
 
 /// The number of permits while answers are late. This is enough to keep a disk busy.
@@ -21,7 +22,7 @@ const GRACE: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug)]
 pub struct AdmissionLimit {
     pub requests: usize,
-    /// Bytes of their keys and values. If nothing else waits, a request of any size is admitted.
+    /// Bytes of their keys and values. A request counts at most three quarters of them, so a huge one never keeps all others out.
     pub bytes: usize,
     /// An answer that takes longer than this is late.
     pub wait: Duration,
@@ -82,11 +83,15 @@ impl Admission {
         self.refused.fetch_add(1, Relaxed);
     }
 
+    fn counted(&self, bytes: usize) -> usize {
+        bytes.min(self.limit.bytes / 4 * 3)
+    }
+
     fn take_permit(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
         let requests = self.requests.fetch_add(1, Relaxed) + 1;
         // A refusal drops the permit, which undoes both additions.
         let mut permit = Permit { admission: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
-        let all_bytes = permit.bytes.grow(bytes);
+        let all_bytes = permit.bytes.grow(self.counted(bytes));
         if requests > 1 && (requests > self.may_wait() || all_bytes > self.limit.bytes) {
             return Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes });
         }
@@ -121,7 +126,8 @@ impl Permit {
     /// Adds bytes to the request. After a refusal, the request must end.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
         let admission = &self.admission;
-        let all_bytes = self.bytes.grow(bytes);
+        let before = self.bytes.counted();
+        let all_bytes = self.bytes.grow(admission.counted(before + bytes) - before);
         if !self.bytes.fits() {
             admission.count_refusal();
             let own_bytes = self.bytes.counted();
@@ -133,7 +139,7 @@ impl Permit {
     /// Frees the place, and records whether the answer was late.
     pub(super) fn answered(self, now: Instant) {
         let Admission { limit, may_wait, late_since, .. } = &*self.admission;
-        let mut late_since = lock(late_since);
+        let mut late_since = late_since.lock();
         *late_since = (now - self.since > limit.wait).then(|| late_since.unwrap_or(now));
         let is_overloaded = late_since.is_some_and(|since| now - since >= GRACE);
         may_wait.store(if is_overloaded { limit.requests.min(FEW) } else { limit.requests }, Relaxed);
@@ -169,10 +175,10 @@ mod tests {
     fn requests_and_bytes_are_bounded_and_a_refusal_holds_nothing() {
         let admission = Admission::new(LIMIT);
         assert_eq!(free_permits(&admission), 100);
-        assert!(admission.reserve(5_000).is_ok(), "alone, a request may have any size");
-        let _large = admission.reserve(990).unwrap();
+        let _small = admission.reserve(240).unwrap();
+        let _huge = admission.reserve(5_000).unwrap();
         assert_eq!(free_permits(&admission), 10);
-        assert_eq!((admission.requests(), admission.bytes(), admission.refused()), (1, 990, 2));
+        assert_eq!((admission.requests(), admission.bytes(), admission.refused()), (2, 990, 2));
     }
 
     #[test]

@@ -45,10 +45,14 @@ impl Committer {
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
-            Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.close_log_section())),
-            Work::PeerVersions(peers) => WorkOutcome::PeerVersions(attempt(|| self.storage.store_peer_versions(peers))),
-            Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.drop_damaged_log())),
-            Work::Install { builder } => WorkOutcome::Install(attempt(|| self.storage.install(builder).map(Box::new))),
+            Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.disk().close_log_section())),
+            Work::PeerVersions(peers) => {
+                WorkOutcome::PeerVersions(attempt(|| self.storage.disk().store_peer_versions(peers)))
+            }
+            Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
+            Work::Install { builder } => {
+                WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
+            }
         }
     }
 }

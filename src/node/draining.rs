@@ -1,11 +1,13 @@
 //! Draining: a node that is to be stopped for good takes no more client writes, so that the other nodes can get all it
 //! has. Reads and replication go on. Draining is not stored: a restart ends it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::handle::NodeHandle;
-use super::{lock, wall_now};
+use super::wall_now;
 use crate::causality::{NodeId, VersionVector, WallMs};
 use crate::replica::{LinkId, LinkView, OpRange, View};
 
@@ -82,7 +84,7 @@ impl WriteGate {
     }
 
     fn began(&self) -> MutexGuard<'_, Option<DrainStart>> {
-        lock(&self.began)
+        self.began.lock()
     }
 }
 

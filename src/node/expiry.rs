@@ -110,7 +110,8 @@ impl NodeHandle {
 
     fn begin_search(&self) -> Result<Option<GarbageSearch>, Unreadable> {
         let view = self.view();
-        let Some(horizon) = view.horizon.filter(|_| self.shared.storage.versions().held > MinProtocol::V1) else {
+        let Some(horizon) = view.horizon.filter(|_| self.shared.storage.disk().versions().held > MinProtocol::V1)
+        else {
             return Ok(None);
         };
         let (snapshot, mut keys) = (self.snapshot()?, VecDeque::new());

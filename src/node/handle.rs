@@ -183,7 +183,7 @@ impl NodeHandle {
 
     /// Keeps all ops from now on in the log until the hold is dropped.
     pub fn hold_log(&self) -> LogHold {
-        self.shared.storage.hold_log()
+        self.shared.storage.disk().hold_log()
     }
 
     /// The whole state as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
@@ -193,21 +193,21 @@ impl NodeHandle {
 
     /// Ops of the log, in order of their positions.
     pub fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.shared.storage.ops(ranges, limit)
+        self.shared.storage.disk().ops(ranges, limit)
     }
 
     /// All ops after a position of the log, in order and without a gap. May read from the disk.
     pub fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.shared.storage.ops_after(position, limit)
+        self.shared.storage.disk().ops_after(position, limit)
     }
 
     /// The position after which the log can be read without a gap.
     pub fn log_start(&self) -> u64 {
-        self.shared.storage.log_start()
+        self.shared.storage.disk().log_start()
     }
 
     pub fn log_id(&self) -> LogId {
-        self.shared.storage.log_id()
+        self.shared.storage.disk().log_id()
     }
 
     /// Checks whether the disk has space for writes.

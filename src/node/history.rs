@@ -2,11 +2,11 @@
 //! It is kept in memory, has limits, and is lost at a restart.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
 use super::accept_times::AcceptTimes;
-use super::lock;
 use crate::causality::{NodeId, WallMs};
 use crate::format::report::LatencyReport;
 use crate::replica::OpRange;
@@ -60,12 +60,12 @@ impl History {
 
     /// Records that own ops were staged for a commit, the first of them at this time.
     pub(super) fn accepted(&self, ops: OpRange, at: Instant) {
-        lock(&self.commits).accepted.note(ops, at);
+        self.commits.lock().accepted.note(ops, at);
     }
 
     /// Records that the ops up to a position became visible.
     pub(super) fn visible(&self, through: u64, at: WallMs) {
-        let commits = &mut *lock(&self.commits);
+        let commits = &mut *self.commits.lock();
         let after = std::mem::replace(&mut commits.through, through);
         commits.visible.push_back(CommitTime { after, through, at });
         if commits.visible.len() > MAX_COMMITS {
@@ -75,7 +75,7 @@ impl History {
 
     /// When the op at a position became visible, if that is remembered.
     pub(super) fn visible_at(&self, position: u64) -> Option<WallMs> {
-        let visible = &lock(&self.commits).visible;
+        let visible = &self.commits.lock().visible;
         let index = visible.partition_point(|commit| commit.through < position);
         visible.get(index).filter(|commit| commit.after < position).map(|commit| commit.at)
     }
@@ -89,7 +89,7 @@ impl History {
         wall: WallMs,
     ) -> Vec<(u64, Duration)> {
         let taken: Vec<(u64, Duration)> = {
-            let accepted = &lock(&self.commits).accepted;
+            let accepted = &self.commits.lock().accepted;
             let groups = ops.iter().flat_map(|range| accepted.of(*range));
             groups.map(|(at, count)| (count, now.saturating_duration_since(at))).collect()
         };
@@ -100,7 +100,7 @@ impl History {
     }
 
     fn note(&self, peer: NodeId, taken: &[(u64, Duration)], wall: WallMs) {
-        let mut latencies = lock(&self.latencies);
+        let mut latencies = self.latencies.lock();
         let steps = latencies.entry(peer).or_default();
         let number = wall.0 / STEP_MS;
         // If the clock goes back, no second step may begin for the same time.
@@ -116,14 +116,14 @@ impl History {
 
     /// How long own writes took to reach a peer in the last minute.
     pub(super) fn recent_latency(&self, peer: NodeId, now: WallMs) -> Option<LatencyReport> {
-        let latencies = lock(&self.latencies);
+        let latencies = self.latencies.lock();
         summary(since(latencies.get(&peer)?, now, RECENT_STEPS))
     }
 
     /// How long own writes took to reach a peer in each step of the last 15 minutes, with the step's start time. Steps
     /// without writes are left out.
     pub(super) fn latencies(&self, peer: NodeId, now: WallMs) -> Vec<(WallMs, LatencyReport)> {
-        let latencies = lock(&self.latencies);
+        let latencies = self.latencies.lock();
         let steps = latencies.get(&peer).into_iter().flat_map(|steps| since(steps, now, MAX_STEPS as u64));
         steps.filter_map(|step| Some((WallMs(step.number * STEP_MS), summary([step].into_iter())?))).collect()
     }

@@ -4,14 +4,13 @@
 //! wake nobody: the committing writer stages them afterwards, all at once. They could not reach the disk earlier anyway.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::command::{Command, WorkOutcome};
-use super::lock;
 
 const WRITERS: usize = 2;
 /// So many bytes of keys and values are worth a wake-up. A writer takes no more at once, so that the disk gets them while
@@ -68,7 +67,7 @@ impl Inbox {
 
     /// `change` returns whether to wake a writer.
     fn change(&self, change: impl FnOnce(&mut InboxState) -> bool) -> Result<(), InboxClosed> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.is_closed {
             return Err(InboxClosed);
         }
@@ -83,7 +82,7 @@ impl Inbox {
 
     /// Takes the next commands, and wakes the other writer if some remain.
     pub(super) fn take(&self) -> Vec<QueuedCommand> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let (mut taken, before) = (Vec::with_capacity(state.commands.len().min(MAX_COMMANDS_IN_A_ROW)), state.bytes);
         while taken.len() < MAX_COMMANDS_IN_A_ROW
             && before - state.bytes < GROUP_BYTES
@@ -113,13 +112,13 @@ impl Inbox {
 
     /// Waits until there may be commands to take, or for the timeout.
     pub(super) fn wait(&self, timeout: Duration) -> Result<(), InboxClosed> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.commands.is_empty() && !state.is_closed {
             let this = thread::current();
             state.sleepers.push(this.clone());
             drop(state);
             thread::park_timeout(timeout);
-            state = lock(&self.state);
+            state = self.state.lock();
             state.sleepers.retain(|sleeper| sleeper.id() != this.id());
         }
         if state.is_closed { Err(InboxClosed) } else { Ok(()) }
@@ -127,7 +126,7 @@ impl Inbox {
 
     /// Drops all commands, which tells their senders that the node has stopped.
     pub(super) fn close(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.sleepers.iter().for_each(Thread::unpark);
         *state = InboxState { is_closed: true, ..InboxState::default() };
         self.is_closed.send_replace(true);

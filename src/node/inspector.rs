@@ -74,15 +74,15 @@ impl Inspector {
 
     /// The encoded bytes of the ops of these ranges that are in the log.
     pub fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
-        self.node.shared.storage.op_bytes(ranges)
+        self.node.shared.storage.disk().op_bytes(ranges)
     }
 
     pub fn log_size(&self) -> Result<LogSize, StorageError> {
-        self.node.shared.storage.log_size()
+        self.node.shared.storage.disk().log_size()
     }
 
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        self.node.shared.storage.disk_bytes()
+        self.node.shared.storage.disk().disk_bytes()
     }
 
     pub fn damage(&self) -> Damage {
@@ -158,7 +158,7 @@ impl Inspector {
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
         let failure = link.away_since.and_then(|_| self.node.failure(LinkId(index)));
-        let unreadable = || versions::unreadable_for(link, self.node.shared.storage.versions().held);
+        let unreadable = || versions::unreadable_for(link, self.node.shared.storage.disk().versions().held);
         let why = failure.or_else(|| not_understood(view, link, &lacks)).or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),

@@ -20,18 +20,18 @@ impl NodeHandle {
     /// Returns the counts without waiting. While the keys are read again, they are the last known ones; before the first count
     /// has ended, there are none.
     pub fn key_counts(&self) -> Option<KeyCounts> {
-        self.shared.storage.recent_key_counts(self.cluster_time())
+        self.shared.storage.disk().recent_key_counts(self.cluster_time())
     }
 
     /// Returns the last commit's state with its exact counts. May read all keys, unless
     /// [`until_keys_are_counted`](Self::until_keys_are_counted) has just returned.
     pub fn count_keys(&self, now: WallMs) -> Result<CountedKeys, StorageError> {
-        self.shared.storage.count_keys(now)
+        self.shared.storage.disk().count_keys(now)
     }
 
     pub async fn until_keys_are_counted(&self) -> Result<(), StorageError> {
         let (node, now) = (self.clone(), self.cluster_time());
-        if self.shared.storage.counted_keys(now).is_some() {
+        if self.shared.storage.disk().counted_keys(now).is_some() {
             return Ok(());
         }
         let counted = spawn_blocking(move || node.count_keys(now).map(drop)).await;

@@ -59,21 +59,15 @@ pub use roles::{Directory, Primary};
 pub use service::ServiceState;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
-pub use transaction::KeyReader;
+pub use transaction::{KeyReader, TransactionOp};
 pub use versions::OlderPeer;
 pub use waiters::Waiter;
 pub use waiting::{NotReached, OriginGap};
 pub use writers::TRANSACTION_STACK_BYTES;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::causality::WallMs;
-
-/// Locks a mutex even if a thread panicked while holding it. Only for data that every step leaves valid.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The time by this machine's clock.
 pub fn wall_now() -> WallMs {

@@ -135,8 +135,9 @@ impl Owner {
             Command::Transaction(decide, mut waiting) => {
                 self.update_writable();
                 let now = self.now();
-                if let Some(write) = decide(self.replica.staged_state(now), &mut waiting.permit) {
+                if let Some((write, staged)) = decide(self.replica.staged_state(now), &mut waiting.permit) {
                     self.write(now, write, waiting);
+                    let _ = staged.send(Instant::now());
                 }
             }
             Command::Push(push, waiting) => {
@@ -165,7 +166,7 @@ impl Owner {
 
     /// Tells the replica which forms the peers can read. A transaction and its write must get the same answer.
     fn update_writable(&mut self) {
-        self.replica.set_writable(self.peer_versions.writable(|| self.storage.versions().held));
+        self.replica.set_writable(self.peer_versions.writable(|| self.storage.disk().versions().held));
     }
 
     fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
@@ -264,8 +265,8 @@ impl Owner {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
         let is_low = shortage != DiskShortage::Nothing;
         self.replica.set_disk_shortage(shortage);
-        self.storage.set_low_on_space(is_low);
-        self.trimming.set_low_on_space(is_low.then(|| self.storage.key_bytes()));
+        self.storage.disk().set_low_on_space(is_low);
+        self.trimming.set_low_on_space(is_low.then(|| self.storage.disk().key_bytes()));
     }
 
     fn trim(&mut self) -> Option<Work> {
@@ -278,7 +279,7 @@ impl Owner {
         self.replica.set_time(self.now());
         self.publish();
         let view = self.view.borrow().clone();
-        self.peer_versions.warn_of_older(&view, self.storage.versions().held);
+        self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
         // An unfinished state transfer keeps ops in the log.
         self.transfer_receiver.end_if_over(&view);
         // A store that failed accepts no more changes.
@@ -288,11 +289,11 @@ impl Owner {
         if self.waiting.damage.log {
             return Some(Work::DropDamagedLog);
         }
-        if self.trimming.closes(self.storage.open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
+        if self.trimming.closes(self.storage.disk().open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
             return Some(Work::CloseLogSection);
         }
-        let through = self.trimming.through(&self.storage.log_sections(), &view, wall_now());
-        let is_worth_it = through.is_some() || self.storage.has_garbage();
+        let through = self.trimming.through(&self.storage.disk().log_sections(), &view, wall_now());
+        let is_worth_it = through.is_some() || self.storage.disk().has_garbage();
         is_worth_it.then(|| Work::Trim { through: through.unwrap_or_default() })
     }
 
@@ -342,7 +343,9 @@ impl Owner {
             self.catch_up.pushed(now, installation.progress.peer);
         }
         self.catch_up.note_view(now, &view);
-        self.storage.set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));
+        self.storage
+            .disk()
+            .set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));
         if before.buffer_full != view.buffer_full {
             self.observer.delivery_buffer(&view);
         }

@@ -1,15 +1,15 @@
 //! Asks peers for their node reports, and caches recent reports, so that many viewers cost as much as one.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::handle::NodeHandle;
 use super::inspector::Inspector;
-use super::lock;
 use crate::causality::Dot;
 use crate::format::report::{NodeReport, ReportRequest};
 use crate::replica::LinkId;
@@ -82,7 +82,7 @@ impl PeerReports {
     }
 
     fn slots(&self) -> MutexGuard<'_, Vec<PeerSlot>> {
-        lock(&self.slots)
+        self.slots.lock()
     }
 }
 
@@ -102,7 +102,7 @@ impl Inspector {
     /// lost or came back.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
-        let mut own = lock(&self.node.shared.peers.own);
+        let mut own = self.node.shared.peers.own.lock();
         if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.away == away) {
             return Ok(last.content.clone());
         }
@@ -158,11 +158,11 @@ impl NodeHandle {
     /// Records why the last attempt to reach a peer failed, in a sentence; `None` if it succeeded.
     pub fn tried(&self, link: LinkId, failure: Option<String>) {
         if let Some(slot) = self.shared.peers.failures.get(link.0) {
-            *lock(slot) = failure;
+            *slot.lock() = failure;
         }
     }
 
     pub(super) fn failure(&self, link: LinkId) -> Option<String> {
-        lock(self.shared.peers.failures.get(link.0)?).clone()
+        self.shared.peers.failures.get(link.0)?.lock().clone()
     }
 }

@@ -103,7 +103,7 @@ pub fn start(
         transfer_receiver: transfer_receiver.clone(),
         trimming: Trimming::new(max_log_bytes),
         disk_reserve: disk_reserve.clone(),
-        peer_versions: PeerVersions::new(members.addresses.clone(), storage.versions()),
+        peer_versions: PeerVersions::new(members.addresses.clone(), storage.disk().versions()),
         catch_up: CatchUpTracker::new(members.own, orders.len()),
         orders: order_senders,
         sink: sink.clone(),

@@ -14,11 +14,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// With at most so many sweeps, the task pauses after each step for as long as that took. With more, it must catch up.
 const FEW_SWEEPS: usize = 4;
+/// While ops are written, the pauses are so many times as long.
+const BUSY_FACTOR: u32 = 4;
 
 impl NodeHandle {
     /// Never returns.
     pub async fn keep_sweeping(self) {
         let mut is_failing = false;
+        let mut position = 0;
         loop {
             let node = self.clone();
             let began = Instant::now();
@@ -27,9 +30,11 @@ impl NodeHandle {
                 tracing::warn!("can't free or migrate the records of elements; the node keeps trying: {error}");
             }
             is_failing = matches!(step, Ok(Err(_)));
+            let before = std::mem::replace(&mut position, self.view().position);
+            let pause = began.elapsed() * if position > before { BUSY_FACTOR } else { 1 };
             match step {
-                Ok(Ok(true)) if self.shared.storage.sweeps() > FEW_SWEEPS => {}
-                Ok(Ok(true)) => sleep(began.elapsed().min(CHECK_INTERVAL)).await,
+                Ok(Ok(true)) if self.shared.storage.disk().sweeps() > FEW_SWEEPS => {}
+                Ok(Ok(true)) => sleep(pause.min(CHECK_INTERVAL)).await,
                 _ => sleep(CHECK_INTERVAL).await,
             }
         }
@@ -37,7 +42,7 @@ impl NodeHandle {
 
     /// Returns whether it took a step.
     fn sweep(&self) -> Result<bool, StorageError> {
-        let storage = &self.shared.storage;
+        let storage = self.shared.storage.disk();
         if self.may_migrate() {
             storage.migrate_elements()?;
         }
@@ -46,7 +51,7 @@ impl NodeHandle {
 
     /// A node can go back to release 0.3.0 for as long as a peer may still run it.
     fn may_migrate(&self) -> bool {
-        let stored = self.shared.storage.versions();
+        let stored = self.shared.storage.disk().versions();
         let is_upgraded = |address| stored.peers.get(address).is_some_and(|newest| *newest >= MinProtocol::V5 as u32);
         match stored.held {
             MinProtocol::V1 | MinProtocol::V3 => false,

@@ -96,7 +96,7 @@ async fn large_write_is_staged_during_a_commit() {
     for before in 0..3 {
         let (handle, (staging, staged)) = (running.handle.clone(), tokio::sync::oneshot::channel());
         let decide = move |keys: &KeyReader<'_>| {
-            staging.send(keys.staged_keys().count()).unwrap();
+            staging.send(keys.staged_keys(std::ops::Bound::Unbounded).count()).unwrap();
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(((), write(&before.to_string(), "v")))
         };
         writes.push(tokio::spawn(async move { handle.transact(64 << 10, None, decide).await }));

@@ -1,7 +1,11 @@
 //! Transactions: writes that depend on present values. The owner runs a function that reads keys and returns
 //! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::sync::oneshot;
 
@@ -14,14 +18,25 @@ use crate::replica::{StagedState, TraceContext, Write, WriteError};
 use crate::storage::{CountedKeys, Snapshot, StorageError};
 use crate::types::{Key, KeyStates, OpSettings};
 
-/// Runs on a writer thread, and returns the write to stage, if any.
-pub(super) type Transaction = Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<Write> + Send>;
+/// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
+pub(super) type Transaction =
+    Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
+
+/// The op of a transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionOp {
+    pub dot: Dot,
+    /// Until then, other writes waited for the transaction.
+    pub staged: Instant,
+}
 
 /// The keys of a node at one moment.
 pub struct KeyReader<'a> {
     pub snapshot: Arc<dyn Snapshot>,
     /// In a transaction, the writes that wait for the disk.
     staged: Option<StagedState<'a>>,
+    /// Their keys. A script may begin thousands of walks.
+    staged_keys: OnceCell<BTreeSet<Key>>,
     /// Cluster time.
     pub now: WallMs,
     /// The number of the snapshot's keys, if the reader was [made with it](NodeHandle::counted_reader).
@@ -29,6 +44,10 @@ pub struct KeyReader<'a> {
 }
 
 impl KeyReader<'_> {
+    fn new(snapshot: Arc<dyn Snapshot>, now: WallMs) -> Self {
+        Self { snapshot, staged: None, staged_keys: OnceCell::new(), now, counted: None }
+    }
+
     /// Calls `read` with all records.
     pub fn with_records<T>(&self, read: impl FnOnce(&dyn KeyStates) -> T) -> T {
         match self.staged {
@@ -42,45 +61,47 @@ impl KeyReader<'_> {
         self.staged.map(StagedState::op)
     }
 
-    /// Iterates over the keys that may differ from the snapshot.
-    pub fn staged_keys(&self) -> impl Iterator<Item = &Key> {
-        self.staged.into_iter().flat_map(StagedState::keys)
+    /// Iterates over the keys that may differ from the snapshot, in order.
+    pub fn staged_keys(&self, from: Bound<&str>) -> impl Iterator<Item = &Key> {
+        let sort = || self.staged.into_iter().flat_map(StagedState::keys).cloned().collect();
+        self.staged_keys.get_or_init(sort).range::<str, _>((from, Bound::Unbounded))
     }
 }
 
 impl NodeHandle {
     /// Returns the keys as of the last commit.
     pub fn reader(&self) -> Result<KeyReader<'static>, StorageError> {
-        Ok(KeyReader { snapshot: self.snapshot()?, staged: None, now: self.cluster_time(), counted: None })
+        Ok(KeyReader::new(self.snapshot()?, self.cluster_time()))
     }
 
     /// Like [`reader`](Self::reader), with the number of the keys. May [take long](Self::count_keys).
     pub fn counted_reader(&self) -> Result<KeyReader<'static>, StorageError> {
         let now = self.cluster_time();
         let counted = Arc::new(self.count_keys(now)?);
-        Ok(KeyReader { snapshot: counted.snapshot.clone(), staged: None, now, counted: Some(counted) })
+        Ok(KeyReader { counted: Some(counted.clone()), ..KeyReader::new(counted.snapshot.clone(), now) })
     }
 
     /// Runs `decide` and makes its write, with `trace`, as one op; all other writes wait meanwhile. `bytes` is its expected size:
     /// the transaction waits for a permit of that size, and is [`Overloaded`](super::Overloaded) only if it needs more.
-    /// Returns once the op, and all that `decide` could read, is durable. An empty write has no op and no dot.
+    /// Returns once the op, and all that `decide` could read, is durable. An empty write has no op.
     pub async fn transact<T, E>(
         &self,
         bytes: usize,
         trace: Option<TraceContext>,
         decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, Write), E> + Send + 'static,
-    ) -> Result<(T, Option<Dot>), E>
+    ) -> Result<(T, Option<TransactionOp>), E>
     where
         T: Send + 'static,
         E: From<SubmitError> + From<StorageError> + Send + 'static,
     {
         let (decided, mut decision) = oneshot::channel();
+        let (report_staged, staged) = oneshot::channel();
         let node = self.clone();
         let transaction: Transaction = Box::new(move |staged, permit| {
             let mut write = None;
             let prepare = || -> Result<T, E> {
-                let (snapshot, now) = (node.snapshot()?, staged.cluster_time);
-                let reader = KeyReader { snapshot, staged: Some(staged), now, counted: None };
+                let reader =
+                    KeyReader { staged: Some(staged), ..KeyReader::new(node.snapshot()?, staged.cluster_time) };
                 let (result, decided) = decide(&reader)?;
                 node.admit(&decided, bytes, permit)?;
                 write = (!decided.is_empty()).then_some(Write { trace, ..decided });
@@ -88,7 +109,7 @@ impl NodeHandle {
             };
             // If the requester has gone, nobody needs the result.
             let _ = decided.send((prepare(), write.is_some(), staged.position));
-            write
+            Some((write?, report_staged))
         });
         let permit = self.shared.writes.wait_for_permit(bytes).await;
         self.check_writable()?;
@@ -101,7 +122,8 @@ impl NodeHandle {
             return Ok((result, None));
         }
         let accepted = written.map_err(|_| SubmitError::Stopping)?.map_err(SubmitError::from)?;
-        Ok((result, Some(accepted.dot)))
+        let staged = staged.await.map_err(|_| SubmitError::Stopping)?;
+        Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
     }
 
     /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.

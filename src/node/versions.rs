@@ -40,7 +40,7 @@ impl NodeHandle {
     pub(super) async fn wait_for_versions(&self, write: &Write) {
         let Some(left) = self.start_wait_left().filter(|_| write.min_protocol() > MinProtocol::V1) else { return };
         let addresses = &self.members().addresses;
-        let stored = known_at_start(self.shared.storage.versions(), addresses);
+        let stored = known_at_start(self.shared.storage.disk().versions(), addresses);
         let is_settled = |(address, link): (&String, &LinkView)| {
             stored.contains_key(address) || link.protocol.is_some() || link.away_since.is_some()
         };
@@ -54,7 +54,7 @@ impl NodeHandle {
         if needed as u32 <= self.shared.held_protocol.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let stored = self.shared.storage.versions();
+        let stored = self.shared.storage.disk().versions();
         self.shared.held_protocol.fetch_max(stored.held as u32, Ordering::Relaxed);
         if needed <= stored.held {
             return Ok(());

@@ -5,12 +5,13 @@
 //! it has read, and a later one wakes it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{NodeHandle, lock};
+use super::NodeHandle;
 use crate::types::{CollectionType, ElementEntry, Entry, Key};
 
 /// The waiters of one key, by the type that they wait for and by ticket.
@@ -42,14 +43,14 @@ fn wake_first(queue: &WaiterQueue) {
 impl KeyWaiters {
     /// Wakes the first waiters of the keys of an op. Even a delete can uncover a list, which a concurrent value had hidden.
     pub(super) fn changed(&self, entries: &[Entry]) {
-        let queues = lock(&self.queues);
+        let queues = self.queues.lock();
         let only_pops = |entry: &Entry| !entry.elements.is_empty() && entry.elements.iter().all(ElementEntry::is_pop);
         let entries = entries.iter().take_while(|_| !queues.is_empty()).filter(|entry| !only_pops(entry));
         entries.filter_map(|entry| queues.get(&entry.key)).for_each(wake_first);
     }
 
     pub(super) fn all_changed(&self) {
-        lock(&self.queues).values().for_each(wake_first);
+        self.queues.lock().values().for_each(wake_first);
     }
 }
 
@@ -63,7 +64,7 @@ impl NodeHandle {
 
     /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
     pub fn has_turn(&self, key: &str, kind: CollectionType, waiter: Option<&Waiter>) -> bool {
-        let first = lock(&self.shared.waiters.queues).get(key).and_then(|queue| Some(first(queue, kind)?.0));
+        let first = self.shared.waiters.queues.lock().get(key).and_then(|queue| Some(first(queue, kind)?.0));
         first.is_none_or(|first| waiter.is_some_and(|waiter| waiter.ticket <= first))
     }
 }
@@ -71,7 +72,7 @@ impl NodeHandle {
 impl Waiter {
     /// Enters the queues of its keys, unless it is in them. A waiter that enters again has its old place.
     pub fn enter(&self) {
-        let mut queues = lock(&self.waiters.queues);
+        let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
             queues.entry(key.clone()).or_default().insert((self.kind, self.ticket), self.signal.clone());
         }
@@ -79,7 +80,7 @@ impl Waiter {
 
     /// Leaves its queues, and gives the turn to the next waiters.
     pub fn leave(&self) {
-        let mut queues = lock(&self.waiters.queues);
+        let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
             let Some(queue) = queues.get_mut(key) else { continue };
             let was_first = first(queue, self.kind).is_some_and(|(ticket, _)| ticket == self.ticket);

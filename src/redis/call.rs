@@ -3,24 +3,21 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::ServerState;
 use super::commands::BlockedPop;
-use super::error::{NOT_AN_INTEGER, Result, SYNTAX, Shortage, error, refusal, shown, within, wrong_arity};
+use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
 use super::reply::Resp;
-use super::scripts::ScriptTurn;
+use super::turn::Turn;
 use crate::budget::Lease;
 use crate::causality::Dot;
 use crate::node::KeyReader;
 use crate::security::auth::{Grant, Scope};
 use crate::types::key_name::{DATABASES, stored_key};
 use crate::types::{Key, KeyVersion, Keyspace, Span};
-
-/// How long `EXEC` may keep all other writes waiting.
-const MAX_TRANSACTION: Duration = Duration::from_secs(5);
 
 /// The state of a connection that commands change. Cheap to clone.
 #[derive(Clone, Default)]
@@ -40,6 +37,20 @@ pub(super) struct ClientSession {
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
     pub(super) unfinished: Option<Unfinished>,
+    pub(super) reply_mode: ReplyMode,
+    /// Whether the client has killed its own connection.
+    pub(super) is_killed: bool,
+}
+
+/// What a client has chosen with `CLIENT REPLY`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ReplyMode {
+    #[default]
+    On,
+    Off,
+    /// Neither `CLIENT REPLY SKIP` gets a reply, nor the command after it.
+    SkipTwo,
+    SkipOne,
 }
 
 /// The state of a command that has no reply yet. Its batch ends with it, and the next batch calls it again.
@@ -71,6 +82,25 @@ impl ClientSession {
         Self { id, is_authenticated: server.options.clients.tokens().is_none(), ..Self::default() }
     }
 
+    pub(super) fn has(&self, scope: Scope) -> bool {
+        self.grant.as_ref().is_none_or(|grant| grant.has(scope))
+    }
+
+    pub(super) fn skips_reply(&self) -> bool {
+        self.reply_mode == ReplyMode::SkipOne
+    }
+
+    /// Returns whether the client wants the replies of the batch that has just ended.
+    pub(super) fn take_replies(&mut self) -> bool {
+        let mode = self.reply_mode;
+        match mode {
+            ReplyMode::SkipTwo => self.reply_mode = ReplyMode::SkipOne,
+            ReplyMode::SkipOne => self.reply_mode = ReplyMode::On,
+            ReplyMode::On | ReplyMode::Off => {}
+        }
+        mode == ReplyMode::On
+    }
+
     pub(super) fn is_subscribed(&self) -> bool {
         self.subscriptions != [0; 3]
     }
@@ -93,9 +123,7 @@ pub(super) struct Call<'a, 'k> {
     pub(super) server: &'a ServerState,
     /// When `EXEC` or the script began, if the command is part of one.
     pub(super) transaction: Option<Instant>,
-    pub(super) turn: &'a ScriptTurn,
-    /// Set if a script has called the command.
-    pub(super) script_deadline: Option<Instant>,
+    pub(super) turn: &'a Turn<'a>,
 }
 
 impl<'a> Call<'a, '_> {
@@ -176,7 +204,12 @@ impl<'a> Call<'a, '_> {
     }
 
     pub(super) fn has(&self, scope: Scope) -> bool {
-        self.session.grant.as_ref().is_none_or(|grant| grant.has(scope))
+        self.session.has(scope)
+    }
+
+    /// Whether the client may see the commands of a token's connections, and end these.
+    pub(super) fn may_manage(&self, token: Option<&Arc<Grant>>) -> bool {
+        token == self.session.grant.as_ref() || (self.has(Scope::Admin) && self.covers(""))
     }
 
     /// Refuses a key or a prefix that the token does not cover.
@@ -191,18 +224,5 @@ impl<'a> Call<'a, '_> {
     pub(super) fn require(&self, scope: Scope) -> Result<()> {
         let Some(grant) = self.session.grant.as_ref().filter(|grant| !grant.has(scope)) else { return Ok(()) };
         Err(refusal("NOPERM", format!("the token '{}' lacks the scope '{}'", grant.name(), scope.name())))
-    }
-
-    pub(super) fn check_duration(&self) -> Result<()> {
-        if let Some(deadline) = self.script_deadline {
-            return if Instant::now() > deadline { Err(Shortage::Time.into()) } else { Ok(()) };
-        }
-        if self.transaction.is_some_and(|began| began.elapsed() > MAX_TRANSACTION) {
-            return Err(refusal(
-                "EXECABORT",
-                format!("Transaction discarded because it ran for {MAX_TRANSACTION:?}: split it"),
-            ));
-        }
-        Ok(())
     }
 }

@@ -2,11 +2,15 @@
 //! only these commands contend for.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Instant;
 
-use tokio::sync::Notify;
+use futures_util::task::AtomicWaker;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{Notify, oneshot};
 
 use super::call::ClientSession;
 use crate::listen::Endpoints;
@@ -24,6 +28,17 @@ pub(super) struct ClientEntry {
     /// Makes the connection close, as at a stop of the node.
     pub(super) dismissal: Notify,
     activity: Mutex<ClientActivity>,
+    is_killed: AtomicBool,
+    task: AtomicWaker,
+    /// Set while the connection is blocked.
+    unblocker: Mutex<Option<oneshot::Sender<Unblocking>>>,
+}
+
+/// How `CLIENT UNBLOCK` ends a wait.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Unblocking {
+    Timeout,
+    Error,
 }
 
 #[derive(Clone)]
@@ -33,7 +48,7 @@ pub(super) struct ClientActivity {
     /// The name of the last command, and when it arrived.
     pub(super) command: Option<&'static str>,
     pub(super) active: Instant,
-    /// Whether the connection is in `WAIT`.
+    /// Whether the connection is in `WAIT` or in a blocking pop.
     pub(super) is_blocked: bool,
     /// The commands after `MULTI`.
     pub(super) queued: Option<usize>,
@@ -66,9 +81,17 @@ impl ClientRegistry {
         let (session, buffers) = Default::default();
         let activity =
             ClientActivity { session, command: None, active: opened, is_blocked: false, queued: None, buffers };
-        let entry =
-            Arc::new(ClientEntry { id, endpoints, opened, dismissal: Notify::new(), activity: Mutex::new(activity) });
-        lock(&self.open).insert(id, entry.clone());
+        let entry = Arc::new(ClientEntry {
+            id,
+            endpoints,
+            opened,
+            dismissal: Notify::new(),
+            activity: Mutex::new(activity),
+            is_killed: false.into(),
+            task: AtomicWaker::new(),
+            unblocker: None.into(),
+        });
+        self.open.lock().insert(id, entry.clone());
         Registration { registry: self, entry }
     }
 
@@ -78,12 +101,19 @@ impl ClientRegistry {
     }
 
     pub(super) fn find(&self, id: u64) -> Option<Arc<ClientEntry>> {
-        lock(&self.open).get(&id).cloned()
+        self.open.lock().get(&id).cloned()
     }
 
     /// Returns the open connections, oldest first.
     pub(super) fn all(&self) -> Vec<Arc<ClientEntry>> {
-        lock(&self.open).values().cloned().collect()
+        self.open.lock().values().cloned().collect()
+    }
+
+    /// Ends a connection without a further command or reply.
+    pub(super) fn kill(&self, client: &ClientEntry) {
+        self.open.lock().remove(&client.id);
+        client.is_killed.store(true, Ordering::Release);
+        client.task.wake();
     }
 
     /// Closes the connections, and returns their number. Mere subscribers stay, because messages reach every node.
@@ -100,16 +130,40 @@ impl ClientRegistry {
 
 impl ClientEntry {
     pub(super) fn activity(&self) -> MutexGuard<'_, ClientActivity> {
-        lock(&self.activity)
+        self.activity.lock()
+    }
+
+    pub(super) fn killed(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| {
+            self.task.register(context.waker());
+            if self.is_killed.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        })
+    }
+
+    /// Waits, unless another client [unblocks](Self::unblock) this one.
+    pub(super) async fn blocked<T>(&self, wait: impl Future<Output = T>) -> Result<T, Unblocking> {
+        let (unblocker, mut unblocked) = oneshot::channel();
+        *self.unblocker.lock() = Some(unblocker);
+        self.activity().is_blocked = true;
+        let result = tokio::select! {
+            biased;
+            Ok(how) = &mut unblocked => Err(how),
+            result = wait => Ok(result),
+        };
+        self.activity().is_blocked = false;
+        // The other client may have been told of its success at the last moment.
+        unblocked.close();
+        unblocked.try_recv().map_or(result, Err)
+    }
+
+    /// Returns whether the connection was blocked.
+    pub(super) fn unblock(&self, how: Unblocking) -> bool {
+        self.unblocker.lock().take().is_some_and(|unblocker| unblocker.send(how).is_ok())
     }
 }
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        lock(&self.registry.open).remove(&self.entry.id);
+        self.registry.open.lock().remove(&self.entry.id);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,6 @@
 //! One connection: waits for commands, runs them batch by batch, and sends the replies in order.
 
 use std::io;
-use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,19 +11,19 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::ServerState;
-use super::batch::{self, BatchOutcome, CommandBatch};
+use super::batch::BatchResult;
 use super::call::{ClientSession, Unfinished};
-use super::clients::ClientEntry;
+use super::clients::{ClientEntry, Unblocking};
 use super::commands::{BlockedPop, Flag, wait_for_peers};
-use super::error::{CommandError, Reach, Result, Shortage, coded, error};
-use super::memory::{ALLOWANCE_BYTES, CommandMemory, ReplyMemory};
-use super::pipeline::{Pipeline, Step};
+use super::error::{CommandError, coded, error};
+use super::executor::{Executor, Outcome, Submission};
+use super::memory::{ALLOWANCE_BYTES, CommandMemory};
+use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::Socket;
 use super::telemetry::BatchTelemetry;
-use crate::replica::TraceContext;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.
@@ -33,12 +32,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const CLOSING_PATIENCE: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
+const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
 
-/// Why a blocked pop stops waiting.
+/// Why a step stops waiting.
 enum Wakeup {
-    /// An element may be there.
+    /// It can run. For a blocked pop, an element may be there.
     Turn,
     Timeout,
+    Failure(CommandError),
     /// The client has gone or lost its token, or the node closes the connection.
     End,
 }
@@ -81,12 +82,12 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                 () = &mut closing => break,
                 steps = self.next_steps() => steps?,
             };
-            self.run(Arc::new(steps), closing.as_mut()).await?;
+            self.run(steps, closing.as_mut()).await?;
         }
         let last_moment = Instant::now() + CLOSING_PATIENCE;
         while !self.pipeline.has_ended && self.writes == PipelineWrites::Ran && Instant::now() < last_moment {
             let Ok(steps) = timeout_at(last_moment, self.next_steps()).await else { break };
-            self.run(Arc::new(steps?), closing.as_mut()).await?;
+            self.run(steps?, closing.as_mut()).await?;
         }
         self.socket.flush().await
     }
@@ -156,48 +157,27 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         Ok(())
     }
 
-    async fn run(&mut self, steps: Arc<Vec<Step>>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
-        let (mut next, mut singly_until) = (0, 0);
-        while next < steps.len() {
-            if let Some(subscriber) = &self.subscriber {
-                Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
+    async fn run(&mut self, steps: Vec<Step>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
+        let mut executor = Executor::new(self.server, steps);
+        let mut next = 0;
+        while let Some(step) = executor.steps.get(next..=next) {
+            next += match self.wait_before(&step[0], closing.as_mut()).await? {
+                Wakeup::Turn => self.run_batch(&mut executor, next).await?,
+                Wakeup::Timeout => self.time_out(step),
+                Wakeup::Failure(error) => self.refuse(step, error),
+                Wakeup::End => break,
+            };
+            if self.session.is_killed {
+                break;
             }
-            if let Some(Unfinished::Pop(pop)) = self.session.unfinished.clone() {
-                match Box::pin(self.wait_for_turn(&pop, closing.as_mut())).await? {
-                    Wakeup::Turn => {}
-                    Wakeup::Timeout => {
-                        self.time_out(&steps[next..=next]);
-                        next += 1;
-                        continue;
-                    }
-                    // Like Redis, the node neither answers nor runs the later commands. Libraries then connect again.
-                    Wakeup::End => {
-                        pop.waiter.leave();
-                        self.pipeline.has_ended = true;
-                        return Ok(());
-                    }
-                }
-            } else {
-                self.socket.until_room_for_replies().await?;
-            }
-            if !self.wait_before(&steps[next], closing.as_mut()).await? {
-                self.refuse(&steps[next..=next], error("the node closes this connection, and has stopped waiting"));
-                next += 1;
-                continue;
-            }
-            let end = next + if next < singly_until { 1 } else { batch::length(&steps[next..]) };
-            match self.run_batch(&steps, next..end).await? {
-                Ok(finished) => next += finished,
-                // Run the steps again one by one, so that only those fail that the refusal is about.
-                Err(error) if error.reach == Reach::Batch && end > next + 1 => singly_until = end,
-                Err(error) => {
-                    self.refuse(&steps[next..end], error);
-                    next = end;
-                }
-            }
-            if next < steps.len() {
+            if next < executor.steps.len() {
                 yield_now().await;
             }
+        }
+        // Like Redis, the node neither answers nor runs the later commands. Libraries then connect again.
+        if next < executor.steps.len() || self.session.is_killed {
+            self.pipeline.has_ended = true;
+            return Ok(());
         }
         if self.writes != PipelineWrites::None && !self.pipeline.is_unfinished() && !self.socket.has_input().await? {
             self.writes = PipelineWrites::None;
@@ -208,29 +188,54 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         Ok(())
     }
 
-    /// Waits for what the step asks for. Returns `false` if the connection is closing first.
-    async fn wait_before(&mut self, step: &Step, closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<bool> {
-        let Step::Command(command) = step else { return Ok(true) };
-        if !command.spec.has(Flag::WaitsForPeers) {
-            return Ok(true);
+    /// Waits for what the step asks for.
+    async fn wait_before(&mut self, step: &Step, closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<Wakeup> {
+        if let Some(subscriber) = &self.subscriber {
+            Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
         }
-        self.client.activity().is_blocked = true;
-        let goes_on = tokio::select! {
-            biased;
-            () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(true),
-            ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| true),
-            () = closing => Ok(false),
-        };
-        self.client.activity().is_blocked = false;
-        goes_on
+        let client = self.client;
+        if let Some(Unfinished::Pop(pop)) = self.session.unfinished.clone() {
+            let wakeup = match Box::pin(client.blocked(self.wait_for_element(&pop, closing))).await {
+                Ok(wakeup) => wakeup?,
+                Err(Unblocking::Timeout) => Wakeup::Timeout,
+                Err(Unblocking::Error) => Wakeup::Failure(UNBLOCKED),
+            };
+            if let Wakeup::End = wakeup {
+                pop.waiter.leave();
+            }
+            return Ok(wakeup);
+        }
+        self.socket.until_room_for_replies().await?;
+        match step {
+            Step::Command(command) if command.spec.has(Flag::WaitsForPeers) => {
+                match Box::pin(client.blocked(self.wait_for_peers(command, closing))).await {
+                    Ok(wakeup) => wakeup,
+                    Err(Unblocking::Timeout) => Ok(Wakeup::Turn),
+                    Err(Unblocking::Error) => Ok(Wakeup::Failure(UNBLOCKED)),
+                }
+            }
+            _ => Ok(Wakeup::Turn),
+        }
     }
 
-    async fn wait_for_turn(
+    async fn wait_for_peers(
+        &mut self,
+        command: &Invocation,
+        closing: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Wakeup> {
+        tokio::select! {
+            biased;
+            () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(Wakeup::Turn),
+            ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| Wakeup::Turn),
+            () = closing => Ok(Wakeup::Failure(error("the node closes this connection, and has stopped waiting"))),
+        }
+    }
+
+    async fn wait_for_element(
         &mut self,
         pop: &BlockedPop,
         closing: Pin<&mut impl Future<Output = ()>>,
     ) -> io::Result<Wakeup> {
-        self.client.activity().is_blocked = true;
         let until_gone = async {
             if let Some(subscriber) = &self.subscriber {
                 subscriber.send_until_input(&mut self.socket, &self.session).await?;
@@ -245,100 +250,78 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             () = sleep_until(pop.deadline) => Ok(Wakeup::Timeout),
             () = pop.waiter.woken() => Ok(Wakeup::Turn),
         };
-        self.client.activity().is_blocked = false;
         if self.has_lost_token() { Ok(Wakeup::End) } else { wakeup }
-    }
-
-    fn time_out(&mut self, step: &[Step]) {
-        let mut replies = ReplyBuffer::new(usize::MAX);
-        replies.push(&Reply::NullArray, self.session.resp).expect("the buffer has no limit");
-        self.session.unfinished = None;
-        self.send(step, replies);
     }
 
     fn has_lost_token(&self) -> bool {
         self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
     }
 
-    /// Returns how many of the steps are finished.
-    async fn run_batch(&mut self, steps: &Arc<Vec<Step>>, range: Range<usize>) -> io::Result<Result<usize>> {
-        let own = &steps[range.clone()];
-        let telemetry = BatchTelemetry::begin(&self.server.options, own, self.session.database);
-        let outcome = match self.writes.standing_refusal().filter(|_| batch::writes(own)) {
-            Some(refusal) => Err(refusal),
-            None => self.submit(steps, range, telemetry.trace()).await?,
+    /// This method and the following ones return how many steps are finished.
+    async fn run_batch(&mut self, executor: &mut Executor<'_>, first: usize) -> io::Result<usize> {
+        let range = executor.batch_at(first, &self.session);
+        let telemetry =
+            BatchTelemetry::begin(&self.server.options, &executor.steps[range.clone()], self.session.database);
+        let submission = Submission {
+            socket: &mut self.socket,
+            session: &self.session,
+            standing_refusal: self.writes.standing_refusal(),
+            trace: telemetry.trace(),
         };
+        let outcome = executor.execute(range, submission).await?;
         telemetry.end(&outcome);
-        let BatchOutcome { finished, mut replies, session, dot, .. } = match outcome {
-            Ok(outcome) => outcome,
-            Err(error) => return Ok(Err(error)),
+        let BatchResult { finished, mut replies, reply_memory, session, dot, .. } = match outcome {
+            Outcome::Done(result) => result,
+            Outcome::Refused { steps, error } => return Ok(self.refuse(&executor.steps[first..][..steps], error)),
         };
+        let steps = &executor.steps[first..][..finished];
         self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
         if dot.is_some() {
             self.writes = PipelineWrites::Ran;
         }
-        if let [Step::Command(command)] = own
+        if let [Step::Command(command)] = steps
             && command.spec.has(Flag::Subscribes)
             && replies.errors.is_empty()
         {
             let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
             replies = Box::pin(subscriber.change(command, &mut self.socket, &mut self.session)).await?;
+            // Like messages, these are sent in every reply mode.
+            self.socket.output.push(std::mem::take(&mut replies.bytes));
         }
         if let Some(subscriber) = self.subscriber.take_if(|_| !self.session.is_subscribed()) {
             subscriber.end().await;
         }
         self.pipeline.only_listens = self.session.only_listens();
-        self.send(&own[..finished], replies);
-        Ok(Ok(finished))
+        self.socket.output.large_lease = reply_memory.into_large_lease();
+        Ok(self.send(steps, replies))
     }
 
-    /// Runs a batch. If it finds that it lacks room, it waits for that room and runs again.
-    async fn submit(
-        &mut self,
-        steps: &Arc<Vec<Step>>,
-        range: Range<usize>,
-        trace: Option<TraceContext>,
-    ) -> io::Result<Result<BatchOutcome>> {
-        if batch::writes(&steps[range.clone()]) {
-            self.server.broker.until_room().await;
-        }
-        let (mut reply_memory, mut op_bytes, mut is_long) = (ReplyMemory::default(), 0, false);
-        loop {
-            let (server, session) = (self.server.clone(), self.session.clone());
-            let batch =
-                CommandBatch { server, steps: steps.clone(), range: range.clone(), session, reply_memory, is_long };
-            reply_memory = match batch.submit(self.server, op_bytes, trace).await {
-                Err(CommandError { reach: Reach::Shortage(Shortage::Admission(bytes)), .. }) => {
-                    op_bytes = bytes;
-                    ReplyMemory::default()
-                }
-                Err(CommandError { reach: Reach::Shortage(Shortage::Thread), .. }) => {
-                    is_long = true;
-                    ReplyMemory::default()
-                }
-                Err(CommandError { reach: Reach::Shortage(Shortage::Replies(bytes)), .. }) => {
-                    // Its own unread replies must not keep a connection first on the list.
-                    self.socket.until_room_for_replies().await?;
-                    self.socket.beside(self.server.waitlists.room_for_reply(&self.server.options, bytes)).await?
-                }
-                outcome => return Ok(outcome),
-            };
-        }
+    fn time_out(&mut self, step: &[Step]) -> usize {
+        let mut replies = ReplyBuffer::new();
+        replies.push(&Reply::NullArray, self.session.resp);
+        self.session.unfinished = None;
+        self.send(step, replies)
     }
 
-    fn refuse(&mut self, steps: &[Step], error: CommandError) {
-        let (error, mut replies) = (self.writes.refuse(error), ReplyBuffer::new(usize::MAX));
+    fn refuse(&mut self, steps: &[Step], error: CommandError) -> usize {
+        let error = self.writes.refuse(error);
+        let mut replies = ReplyBuffer::new();
         for step in steps {
-            replies.push_error(&error);
+            replies.push_error(&match step.commands().first() {
+                Some(command) => command.blame(error.clone()),
+                None => error.clone(),
+            });
             self.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
         self.session.unfinished = None;
-        self.send(steps, replies);
+        self.send(steps, replies)
     }
 
-    fn send(&mut self, steps: &[Step], replies: ReplyBuffer) {
+    fn send(&mut self, steps: &[Step], replies: ReplyBuffer) -> usize {
         self.client.activity().session.clone_from(&self.session);
-        self.server.options.metrics.answered(steps, &replies.errors);
-        self.socket.output.push(replies.bytes);
+        self.server.options.metrics.answered(steps, &replies);
+        let is_wanted = !steps.is_empty() && self.session.take_replies();
+        self.socket.output.push(if is_wanted { replies.bytes } else { Vec::new() });
+        steps.len()
     }
 }

@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Beyond this, the oldest cursors are forgotten.
 const MAX_BYTES: usize = 8 << 20;
@@ -33,7 +35,7 @@ impl ScanCursors {
     }
 
     pub(super) fn remember(&self, key: Arc<[u8]>) -> u64 {
-        let mut queue = self.lock();
+        let mut queue = self.0.lock();
         queue.bytes += CURSOR_BYTES + key.len();
         while queue.bytes > MAX_BYTES
             && let Some(oldest) = queue.keys.pop_front()
@@ -46,12 +48,8 @@ impl ScanCursors {
     }
 
     pub(super) fn find(&self, cursor: u64) -> Option<Arc<[u8]>> {
-        let (place, queue) = (NUMBERS.contains(&cursor).then(|| cursor - NUMBERS.start)?, self.lock());
+        let (place, queue) = (NUMBERS.contains(&cursor).then(|| cursor - NUMBERS.start)?, self.0.lock());
         queue.keys.get(usize::try_from((place + NUMBER_COUNT - queue.first) % NUMBER_COUNT).ok()?).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CursorQueue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

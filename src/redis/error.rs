@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use super::limits::{FIXED, RESULT_SETTING};
 use crate::node::SubmitError;
 use crate::replica::WriteError;
 use crate::storage::StorageError;
-use crate::types::{KeyspaceError, Limit};
+use crate::types::{Interruption, KeyspaceError, Limit};
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -15,6 +16,7 @@ pub(super) struct CommandError {
     pub(super) code: &'static str,
     pub(super) message: Cow<'static, str>,
     pub(super) reach: Reach,
+    pub(super) limit: Option<Box<LimitRefusal>>,
 }
 
 /// What an error applies to.
@@ -26,20 +28,45 @@ pub(super) enum Reach {
     Batch,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// Nothing of the batch is written. It runs again when the node has room, so no client sees this error.
-    Shortage(Shortage),
+    /// Nothing of the batch is written. The executor runs it again, so no client sees this error.
+    Retry(Need),
+    /// The time of the script or the transaction is over. That turns the error into its own.
+    Deadline,
 }
 
-/// What a batch lacks. The numbers are bytes.
+/// What a batch lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shortage {
-    /// Among the writes that wait for the disk.
+pub(super) enum Need {
+    /// Room for so many bytes among the writes that wait for the disk.
     Admission(usize),
+    /// Room for so many bytes among the replies.
     Replies(usize),
-    /// A script needs a long turn.
-    Time,
-    /// A read walks over so many elements that it needs a thread of its own.
-    Thread,
+    LongTurn,
+    LargeTurn,
+}
+
+/// What the log says about a refusal by a limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct LimitRefusal {
+    pub(super) setting: &'static str,
+    pub(super) command: Option<&'static str>,
+    pub(super) key: Option<String>,
+}
+
+impl CommandError {
+    /// Marks the error as a refusal by a limit.
+    pub(super) fn by_limit(self, setting: &'static str) -> Self {
+        Self { limit: Some(LimitRefusal { setting, command: None, key: None }.into()), ..self }
+    }
+
+    /// Names the command that a limit has refused, unless a command inside of it is named already.
+    pub(super) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
+        if let Some(limit) = self.limit.as_mut().filter(|limit| limit.command.is_none()) {
+            limit.command = Some(command);
+            limit.key = key.map(|key| shown(key).into());
+        }
+        self
+    }
 }
 
 pub(super) const SYNTAX: CommandError = error("syntax error");
@@ -52,20 +79,20 @@ pub(super) const fn error(message: &'static str) -> CommandError {
 }
 
 pub(super) const fn coded(code: &'static str, message: &'static str) -> CommandError {
-    CommandError { code, message: Cow::Borrowed(message), reach: Reach::Command }
+    CommandError { code, message: Cow::Borrowed(message), reach: Reach::Command, limit: None }
 }
 
 pub(super) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>) -> CommandError {
-    CommandError { code, message: message.into(), reach: Reach::Batch }
+    CommandError { code, message: message.into(), reach: Reach::Batch, limit: None }
 }
 
 /// Refuses an amount over a limit that `setting` sets.
-pub(super) fn within(amount: usize, limit: usize, what: &str, setting: &str) -> Result<()> {
+pub(super) fn within(amount: usize, limit: usize, what: &str, setting: &'static str) -> Result<()> {
     if amount <= limit { Ok(()) } else { Err(over_limit(limit, what, setting)) }
 }
 
-pub(super) fn over_limit(limit: usize, what: &str, setting: &str) -> CommandError {
-    refusal("ERR", format!("over the limit of {limit} {what} ({setting})"))
+pub(super) fn over_limit(limit: usize, what: &str, setting: &'static str) -> CommandError {
+    refusal("ERR", format!("over the limit of {limit} {what} ({setting})")).by_limit(setting)
 }
 
 pub(super) fn wrong_arity(command: &str) -> CommandError {
@@ -79,13 +106,13 @@ pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
 
 impl From<String> for CommandError {
     fn from(message: String) -> Self {
-        Self { code: "ERR", message: message.into(), reach: Reach::Command }
+        Self { code: "ERR", message: message.into(), reach: Reach::Command, limit: None }
     }
 }
 
-impl From<Shortage> for CommandError {
-    fn from(shortage: Shortage) -> Self {
-        Self { reach: Reach::Shortage(shortage), ..error("the node has no room for the command") }
+impl From<Need> for CommandError {
+    fn from(need: Need) -> Self {
+        Self { reach: Reach::Retry(need), ..error("the node has no room for the command") }
     }
 }
 
@@ -100,9 +127,14 @@ impl From<KeyspaceError> for CommandError {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
-            KeyspaceError::LongWalk => Shortage::Thread.into(),
+            KeyspaceError::Interrupted(Interruption::Steps) => Need::LongTurn.into(),
+            KeyspaceError::Interrupted(Interruption::Memory) => Need::LargeTurn.into(),
+            KeyspaceError::Interrupted(Interruption::Time) => {
+                Self { reach: Reach::Deadline, ..coded("ERR", "the time is over") }
+            }
             KeyspaceError::NoPosition => {
                 refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
+                    .by_limit(FIXED)
             }
             KeyspaceError::NameCollision => refusal(
                 "ERR",
@@ -112,7 +144,7 @@ impl From<KeyspaceError> for CommandError {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),
                 Limit::OpKeys => over_limit(most, "keys in one write", "CAUSEWAY_MAX_ENTRIES"),
-                Limit::OpBytes => over_limit(most, "bytes in one write", "CAUSEWAY_MAX_REQUEST_BYTES"),
+                Limit::OpBytes => over_limit(most, "bytes in one write", RESULT_SETTING),
             },
         }
     }
@@ -122,7 +154,7 @@ impl From<SubmitError> for CommandError {
     fn from(error: SubmitError) -> Self {
         let message = error.to_string();
         match error {
-            SubmitError::Overloaded(overloaded) => Shortage::Admission(overloaded.own_bytes).into(),
+            SubmitError::Overloaded(overloaded) => Need::Admission(overloaded.own_bytes).into(),
             // Not `READONLY`: a full node still deletes, and libraries would repeat that.
             SubmitError::DiskFull(_) => refusal("OOM", message),
             SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
@@ -131,6 +163,10 @@ impl From<SubmitError> for CommandError {
             SubmitError::Draining(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
                 refusal("READONLY", message)
+            }
+            SubmitError::Refused(WriteError::OpTooLarge { .. }) => refusal("ERR", message).by_limit(RESULT_SETTING),
+            SubmitError::Refused(WriteError::LegacyHashTooLarge { .. }) => {
+                refusal("ERR", message).by_limit("CAUSEWAY_MAX_VALUE_BYTES")
             }
             SubmitError::Refused(_) | SubmitError::OlderPeer(_) => refusal("ERR", message),
         }

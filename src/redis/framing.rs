@@ -17,13 +17,15 @@ const FIRST_BYTES: usize = ALLOWANCE_BYTES / 2;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
+/// So many words of a command include its first key.
+const BEGINNING_WORDS: usize = 8;
 /// Room for the options that may follow a value.
 const OPTION_BYTES: usize = 32;
 
 pub(super) enum Request {
     Command(RawCommand),
-    /// A command over the limit, which was read to its end and dropped.
-    TooLarge,
+    /// A command over the limit, which was read to its end and dropped; with its first few words.
+    TooLarge(RawCommand),
 }
 
 /// The size of the commands that a parser takes.
@@ -69,6 +71,15 @@ impl RawCommand {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes.len().max(USUAL_BYTES) + 2 * size_of::<Self>()
+    }
+
+    /// Returns the words that tell which command this is, shortened.
+    fn beginning(&self) -> Self {
+        let mut beginning = Self::default();
+        for word in self.words().take(BEGINNING_WORDS) {
+            beginning.push_word(&word[..word.len().min(USUAL_BYTES)]);
+        }
+        beginning
     }
 
     fn begin_word(&mut self, length: usize) {
@@ -129,7 +140,7 @@ impl Parser {
                 continue;
             }
             if std::mem::take(&mut self.is_skipping) {
-                return Ok(Some(Request::TooLarge));
+                return Ok(Some(Request::TooLarge(std::mem::take(&mut self.command))));
             }
             if self.command.words > 0 {
                 let RawCommand { bytes, words } = std::mem::take(&mut self.command);
@@ -233,10 +244,11 @@ impl Parser {
         if size > limit.most_read() {
             return Err(protocol_error(&format!("invalid bulk length: a command may have {} bytes", limit.bytes)));
         }
-        self.is_skipping |= size > limit.bytes;
-        if self.is_skipping {
-            self.command = RawCommand::default();
-        } else {
+        if !self.is_skipping && size > limit.bytes {
+            self.is_skipping = true;
+            self.command = self.command.beginning();
+        }
+        if !self.is_skipping {
             self.command.begin_word(length);
         }
         self.missing_words -= 1;

@@ -3,11 +3,14 @@
 //! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
 //! use half of a budget; the rest stays for single large commands and replies. Without room, a connection waits.
 
+use std::sync::Arc;
+
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::error::{Result, Shortage};
+use super::error::{Need, Result};
+use super::turn::ORDINARY_BYTES;
 use super::{RedisOptions, ServerState};
-use crate::budget::{Lease, Waitlist};
+use crate::budget::{Budget, Lease, Waitlist};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 
@@ -18,22 +21,21 @@ pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// The connections that wait for memory.
-#[derive(Default)]
 pub(super) struct Waitlists {
     commands: Waitlist,
     /// Unfinished commands can fill their budget, and each would wait for the others. So the connection that holds this
     /// lock may finish one command or transaction beyond the budget.
     overdraft: Mutex<()>,
     replies: Waitlist,
+    large_replies: Waitlist,
+    /// Large replies have a budget of their own, so that they keep out only each other.
+    large_answers: Arc<Budget>,
 }
 
 impl Waitlists {
-    /// Waits until a reply of this size has room.
-    pub(super) async fn room_for_reply(&self, options: &RedisOptions, bytes: usize) -> ReplyMemory {
-        options.metrics.shared.refused_answers.inc();
-        let mut lease = options.answers.lease(ALLOWANCE_BYTES);
-        self.replies.until(|| lease.try_resize(bytes).then_some(())).await;
-        ReplyMemory { lease: Some(lease), bytes }
+    pub(super) fn new(options: &RedisOptions) -> Self {
+        let (commands, overdraft, replies, large_replies) = Default::default();
+        Self { commands, overdraft, replies, large_replies, large_answers: Budget::new(options.limits.result_bytes) }
     }
 }
 
@@ -92,17 +94,42 @@ pub(super) struct ReplyMemory {
 }
 
 impl ReplyMemory {
+    /// Returns the budget for replies of this size, and the connections that wait for it.
+    fn budget_for(bytes: usize, ServerState { options, waitlists, .. }: &ServerState) -> (&Arc<Budget>, &Waitlist) {
+        if bytes > ORDINARY_BYTES {
+            (&waitlists.large_answers, &waitlists.large_replies)
+        } else {
+            (&options.answers, &waitlists.replies)
+        }
+    }
+
+    /// Waits until replies of this size have room.
+    pub(super) async fn wait_for(bytes: usize, server: &ServerState) -> Self {
+        server.options.metrics.shared.refused_answers.inc();
+        let (budget, waitlist) = Self::budget_for(bytes, server);
+        let mut lease = budget.lease(ALLOWANCE_BYTES);
+        waitlist.until(|| lease.try_resize(bytes).then_some(())).await;
+        Self { lease: Some(lease), bytes }
+    }
+
     /// Makes room for replies of this size, unless other connections wait for room.
     pub(super) fn grow_to(&mut self, bytes: usize, server: &ServerState) -> Result<()> {
         if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
             return Ok(());
         }
-        let lease = self.lease.get_or_insert_with(|| server.options.answers.lease(ALLOWANCE_BYTES));
-        if !server.waitlists.replies.is_empty() || !lease.try_resize(bytes) {
+        let (budget, waitlist) = Self::budget_for(bytes, server);
+        self.lease.take_if(|lease| !Arc::ptr_eq(&lease.budget, budget));
+        let lease = self.lease.get_or_insert_with(|| budget.lease(ALLOWANCE_BYTES));
+        if !waitlist.is_empty() || !lease.try_resize(bytes) {
             // The batch runs again. If it had some room already, twice as much spares it many such rounds.
-            return Err(Shortage::Replies(bytes.max(2 * self.bytes)).into());
+            return Err(Need::Replies(bytes.max(2 * self.bytes)).into());
         }
         self.bytes = bytes;
         Ok(())
+    }
+
+    /// Returns the lease of a large reply, which must last until the reply is sent. The socket counts all others itself.
+    pub(super) fn into_large_lease(self) -> Option<Lease> {
+        self.lease.filter(|_| self.bytes > ORDINARY_BYTES)
     }
 }

@@ -3,12 +3,15 @@
 //! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
-//! transaction of the node, and becomes one op. Messages travel in ops, too, and reach subscribers through [`pubsub`].
+//! transaction of the node, and becomes one op. The [`executor`] chooses its thread and its [`turn`].
+//! Messages travel in ops, too, and reach subscribers through [`pubsub`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]).
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
-//! - A command changes nothing but its keyspace, a copy of its session and the cache of [`scripts`], so a refused batch leaves no trace.
+//! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The few others
+//!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
+//! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
 //! - Memory is bounded ([`memory`]). Load makes a connection wait.
 //! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
 //! - This module does not decide anything about causality, or import `http`.
@@ -19,9 +22,12 @@ mod clients;
 mod commands;
 mod connection;
 mod cursors;
+mod element_list;
 mod error;
+mod executor;
 mod framing;
 mod glob;
+mod limits;
 mod memory;
 mod numbers;
 mod pipeline;
@@ -30,11 +36,13 @@ mod repeats;
 mod reply;
 pub mod scripts;
 mod sentinel;
+mod slow_log;
 mod socket;
 mod stats;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod turn;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -44,38 +52,22 @@ use std::time::Instant;
 
 use opentelemetry_sdk::trace::Sampler;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Semaphore;
 
 use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::memory::{ALLOWANCE_BYTES, Waitlists};
 use self::pubsub::Broker;
-use self::scripts::{ScriptLimits, Scripts};
+use self::scripts::Scripts;
+use self::slow_log::SlowLog;
 use self::stats::ServerStats;
+use self::turn::Turns;
 use crate::budget::{Budget, Lease};
 use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
 use crate::node::NodeHandle;
 use crate::security::auth::ClientAccess;
+pub use limits::RedisLimits;
 pub use telemetry::RedisMetrics;
-
-/// How many commands walk over keys at once. Others wait for their turn.
-const MAX_SCANS: usize = 4;
-
-#[derive(Clone, Copy, Debug)]
-pub struct RedisLimits {
-    /// Bytes of a written key.
-    pub key_bytes: usize,
-    /// Bytes of a written value, and of the name or the value of an element.
-    pub value_bytes: usize,
-    /// Bytes of a command, of the commands of a transaction, and of an op.
-    pub request_bytes: usize,
-    /// Keys of a command, and of an op.
-    pub entries: usize,
-    /// Bytes of a reply, without its last value.
-    pub answer_bytes: usize,
-    pub scripts: ScriptLimits,
-}
 
 #[derive(Debug)]
 pub struct RedisOptions {
@@ -102,7 +94,8 @@ struct ServerState {
     node: NodeHandle,
     options: RedisOptions,
     cursors: ScanCursors,
-    scans: Semaphore,
+    turns: Turns,
+    slow_log: SlowLog,
     scripts: Scripts,
     waitlists: Waitlists,
     broker: Arc<Broker>,
@@ -122,7 +115,8 @@ impl ServerState {
         lease.resize(bytes);
         if !lease.fits() {
             self.options.metrics.shared.refused_bodies.inc();
-            return Err(error::refusal("OOM", format!("there is no room {purpose} (CAUSEWAY_MAX_BODIES_BYTES)")));
+            let setting = "CAUSEWAY_MAX_BODIES_BYTES";
+            return Err(error::refusal("OOM", format!("there is no room {purpose} ({setting})")).by_limit(setting));
         }
         Ok(lease)
     }
@@ -135,11 +129,12 @@ impl RedisServer {
         node.set_message_sink(broker.clone());
         Self(Arc::new(ServerState {
             node,
+            waitlists: Waitlists::new(&options),
             options,
             cursors: ScanCursors::new(),
-            scans: Semaphore::new(MAX_SCANS),
+            turns: Turns::new(),
+            slow_log: SlowLog::new(),
             scripts: Scripts::default(),
-            waitlists: Waitlists::default(),
             broker,
             clients: ClientRegistry::default(),
             stats: ServerStats::new(),
@@ -180,7 +175,11 @@ impl WireProtocol for RedisServer {
             Poll::Pending => dismissal.as_mut().poll(cx),
             ready => ready,
         });
-        // An error means that the client is gone or too slow. A log line for each would flood the log.
-        let _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing).await;
+        tokio::select! {
+            biased;
+            () = registration.entry.killed() => {}
+            // An error means that the client is gone or too slow. A log line for each would flood the log.
+            _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing) => {}
+        }
     }
 }

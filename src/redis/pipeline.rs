@@ -23,6 +23,15 @@ pub(super) struct Invocation {
     pub(super) raw: RawCommand,
 }
 
+impl Invocation {
+    /// Names this command in a refusal by a limit.
+    pub(super) fn blame(&self, error: CommandError) -> CommandError {
+        let mut args = self.raw.words();
+        args.next();
+        self.spec.blame(error, args)
+    }
+}
+
 pub(super) enum Step {
     Command(Invocation),
     Queued,
@@ -103,8 +112,12 @@ impl Pipeline {
                 Ok(None) if self.announced_bytes() > 0 => break,
                 Ok(None) => continue,
                 Ok(Some(Request::Command(raw))) => self.step(raw, is_authenticated),
-                Ok(Some(Request::TooLarge)) => {
-                    self.fail(over_limit(limit.bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES"))
+                Ok(Some(Request::TooLarge(raw))) => {
+                    let mut error = over_limit(limit.bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES");
+                    if let Some(spec) = raw.words().next().and_then(commands::find) {
+                        error = Invocation { spec, raw }.blame(error);
+                    }
+                    self.fail(error)
                 }
                 Err(error) => self.end(error),
             };
@@ -170,9 +183,13 @@ impl Pipeline {
             Some(OpenTransaction { commands: Some(commands), size, memory_bytes }) => {
                 *size += raw.size().max(MIN_QUEUED_BYTES);
                 *memory_bytes += raw.memory_bytes();
-                commands.push(Invocation { spec, raw });
+                let command = Invocation { spec, raw };
                 let fits = within(*size, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
-                return fits.map_or_else(|error| self.fail(error), |()| Step::Queued);
+                if let Err(error) = fits {
+                    return self.fail(command.blame(error));
+                }
+                commands.push(command);
+                return Step::Queued;
             }
         }
         Step::Command(Invocation { spec, raw })

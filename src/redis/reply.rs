@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::error::{CommandError, Result, refusal};
+use super::element_list::{ElementList, ElementPart, Grouping};
+use super::error::CommandError;
 use super::numbers::double_text;
 use crate::types::{Score, ShownValue};
 
@@ -28,6 +29,7 @@ pub(super) enum Reply {
     Array(Vec<Reply>),
     Set(Vec<Reply>),
     Map(Vec<(Reply, Reply)>),
+    Elements(Box<ElementList>, Grouping),
     /// The result of a script.
     Encoded(Box<ReplyBuffer>),
 }
@@ -48,6 +50,7 @@ impl Reply {
             Self::Double(_) => "-2.2250738585072014e-308".len(),
             Self::Bulk(bytes) => bytes.len(),
             Self::Verbatim(text) => text.len(),
+            Self::Elements(list, _) => list.max_encoded_bytes(),
             Self::Encoded(encoded) => encoded.bytes.len(),
             Self::Array(items) | Self::Set(items) => items.iter().map(Self::estimated_bytes).sum(),
             Self::Map(pairs) => pairs.iter().flat_map(|(name, value)| [name, value]).map(Self::estimated_bytes).sum(),
@@ -111,30 +114,22 @@ impl<T: Into<Reply>> From<Option<T>> for Reply {
     }
 }
 
-/// Refuses to add to a reply that has more than `limit` bytes already.
-pub(super) fn check_size(bytes: usize, limit: usize) -> Result<()> {
-    if bytes <= limit {
-        return Ok(());
-    }
-    Err(refusal("ERR", format!("the reply is over the limit of {limit} bytes: ask for less at once, or use SCAN")))
-}
-
 /// The encoded replies of a batch.
 #[derive(Debug)]
 pub(super) struct ReplyBuffer {
     pub(super) bytes: Vec<u8>,
     /// The codes of the errors among them.
     pub(super) errors: Vec<&'static str>,
-    limit: usize,
+    /// The errors that are refusals by a limit.
+    pub(super) refusals: Vec<CommandError>,
 }
 
 impl ReplyBuffer {
-    pub(super) fn new(limit: usize) -> Self {
-        Self { bytes: Vec::with_capacity(256), errors: Vec::new(), limit }
+    pub(super) fn new() -> Self {
+        Self { bytes: Vec::with_capacity(256), errors: Vec::new(), refusals: Vec::new() }
     }
 
-    pub(super) fn push(&mut self, reply: &Reply, resp: Resp) -> Result<()> {
-        check_size(self.bytes.len(), self.limit)?;
+    pub(super) fn push(&mut self, reply: &Reply, resp: Resp) {
         match (reply, resp) {
             (Reply::Status(text), _) => self.line(b'+', text.as_bytes()),
             (Reply::Integer(number), _) => self.number(b':', *number),
@@ -149,7 +144,7 @@ impl ReplyBuffer {
             (Reply::Array(items) | Reply::Set(items), _) => {
                 let is_set = matches!((reply, resp), (Reply::Set(_), Resp::Three));
                 self.number(if is_set { b'~' } else { b'*' }, items.len());
-                items.iter().try_for_each(|item| self.push(item, resp))?;
+                items.iter().for_each(|item| self.push(item, resp));
             }
             (Reply::Encoded(encoded), _) => {
                 self.bytes.extend_from_slice(&encoded.bytes);
@@ -160,16 +155,39 @@ impl ReplyBuffer {
                     Resp::Two => self.begin_array(2 * pairs.len()),
                     Resp::Three => self.number(b'%', pairs.len()),
                 }
-                pairs.iter().flat_map(|(name, value)| [name, value]).try_for_each(|item| self.push(item, resp))?;
+                pairs.iter().flat_map(|(name, value)| [name, value]).for_each(|item| self.push(item, resp));
             }
+            (Reply::Elements(list, grouping), _) => self.push_elements(list, *grouping, resp),
         }
-        Ok(())
     }
 
-    pub(super) fn push_error(&mut self, CommandError { code, message, .. }: &CommandError) {
+    fn push_elements(&mut self, list: &ElementList, grouping: Grouping, resp: Resp) {
+        match (grouping, resp) {
+            (Grouping::Nested, _) => self.begin_array(list.len()),
+            (Grouping::Set, Resp::Three) => self.number(b'~', list.len()),
+            (Grouping::Map, Resp::Three) => self.number(b'%', list.len()),
+            _ => self.begin_array(list.len() * list.columns.count()),
+        }
+        for row in list.rows() {
+            if grouping == Grouping::Nested {
+                self.begin_array(list.columns.count());
+            }
+            for part in row {
+                match part {
+                    ElementPart::Bytes(bytes) => self.string(b'$', bytes),
+                    ElementPart::Score(score) => self.push(&score.into(), resp),
+                }
+            }
+        }
+    }
+
+    pub(super) fn push_error(&mut self, error @ CommandError { code, message, .. }: &CommandError) {
         // A message may quote the client, and a line break would end it.
         self.line(b'-', format!("{code} {message}").replace(char::is_control, " ").as_bytes());
         self.errors.push(code);
+        if error.limit.is_some() {
+            self.refusals.push(error.clone());
+        }
     }
 
     pub(super) fn begin_array(&mut self, items: usize) {

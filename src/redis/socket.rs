@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::ServerState;
@@ -22,6 +23,8 @@ use super::stats::ServerStats;
 use crate::budget::{Budget, Lease};
 
 const READ_BYTES: usize = 64 << 10;
+/// After so many bytes of a large reply, the other connections of the thread get their turn.
+const WRITE_BYTES: usize = 128 << 10;
 /// Shorter chunks are joined, which saves system calls and bounds their number.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
 /// How long a connection that lacks memory waits until it looks at the budgets again.
@@ -92,7 +95,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
     }
 
     fn has_room_for_replies(&self) -> bool {
-        self.output.lease.is_within_allowance() || (self.is_trusted && self.output.lease.budget.is_half_free())
+        let ByteQueue { lease, large_lease, .. } = &self.output;
+        large_lease.is_none() && (lease.is_within_allowance() || (self.is_trusted && lease.budget.is_half_free()))
     }
 
     /// Writes and reads until a condition holds. Can be cancelled without loss.
@@ -120,13 +124,21 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut left = WRITE_BYTES;
         while !self.output.is_empty() {
             self.is_flushed = false;
-            match ready!(Pin::new(&mut self.stream).poll_write(context, self.output.front()))? {
+            if left == 0 {
+                // Unlike a plain wake-up, this lets the runtime look at the other sockets first.
+                let _ = pin!(yield_now()).poll(context);
+                return Poll::Pending;
+            }
+            let next = self.output.front();
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &next[..next.len().min(left)]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => {
                     self.stats.sent_bytes.add(written as u64);
                     self.output.advance(written);
+                    left -= written;
                 }
             }
         }
@@ -160,11 +172,18 @@ pub(super) struct ByteQueue {
     offset: usize,
     bytes: usize,
     lease: Lease,
+    /// Counts a part of the bytes in another budget, until the queue is empty.
+    pub(super) large_lease: Option<Lease>,
 }
 
 impl ByteQueue {
     fn new(lease: Lease) -> Self {
-        Self { chunks: VecDeque::new(), offset: 0, bytes: 0, lease }
+        Self { chunks: VecDeque::new(), offset: 0, bytes: 0, lease, large_lease: None }
+    }
+
+    fn count(&mut self) {
+        self.large_lease.take_if(|_| self.bytes == 0);
+        self.lease.resize(self.bytes.saturating_sub(self.large_lease.as_ref().map_or(0, Lease::counted)));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -173,12 +192,14 @@ impl ByteQueue {
 
     pub(super) fn push(&mut self, chunk: Vec<u8>) {
         self.bytes += chunk.len();
-        self.lease.resize(self.bytes);
+        self.count();
         match self.chunks.back_mut() {
             _ if chunk.is_empty() => {}
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
             // Most short chunks leave an empty queue at once.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
+            // The lease has counted the spare capacity.
+            _ if self.large_lease.is_some() => self.chunks.push_back(chunk),
             _ => self.chunks.push_back(compact(chunk)),
         }
     }
@@ -193,7 +214,7 @@ impl ByteQueue {
         self.offset += bytes;
         if self.chunks.pop_front_if(|chunk| chunk.len() == self.offset).is_some() {
             self.bytes -= std::mem::take(&mut self.offset);
-            self.lease.resize(self.bytes);
+            self.count();
             if self.chunks.is_empty() {
                 self.chunks.shrink_to(4);
             }

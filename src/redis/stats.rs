@@ -43,9 +43,10 @@ impl ServerStats {
     }
 }
 
-/// The counts of one batch. It reads the clock only where one command follows a different one.
+/// The counts of one batch. It reads the clock once for each command.
 pub(super) struct BatchStats<'a> {
     totals: &'a ServerStats,
+    clock: Instant,
     /// The index of the command that runs, and when its first call in a row began.
     running: Option<(usize, Instant)>,
     lookups: Lookups,
@@ -53,14 +54,20 @@ pub(super) struct BatchStats<'a> {
 
 impl<'a> BatchStats<'a> {
     pub(super) fn new(totals: &'a ServerStats) -> Self {
-        Self { totals, running: None, lookups: Lookups::default() }
+        Self { totals, clock: Instant::now(), running: None, lookups: Lookups::default() }
+    }
+
+    /// Returns when the last command ended, or else when the batch began.
+    pub(super) fn clock(&self) -> Instant {
+        self.clock
     }
 
     pub(super) fn begin(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
         // `EXEC` may have looked up watched keys.
         keys.take_lookups();
         if self.running.is_none_or(|(index, _)| index != spec.index()) {
-            self.running = Some((spec.index(), self.stop_clock()));
+            self.add_time();
+            self.running = Some((spec.index(), self.clock));
         }
     }
 
@@ -69,20 +76,19 @@ impl<'a> BatchStats<'a> {
         let (Lookups { hits, misses }, most) = (keys.take_lookups(), spec.counted_lookups());
         self.lookups.hits += hits.min(most);
         self.lookups.misses += misses.min(most);
+        self.clock = Instant::now();
     }
 
     /// Adds the counts to the totals. A batch that was refused midway does not get here.
     pub(super) fn finish(self) {
-        self.stop_clock();
+        self.add_time();
         self.totals.hits.add(self.lookups.hits);
         self.totals.misses.add(self.lookups.misses);
     }
 
-    fn stop_clock(&self) -> Instant {
-        let now = Instant::now();
+    fn add_time(&self) {
         if let Some((index, began)) = self.running {
-            self.totals.nanoseconds[index].add((now - began).as_nanos() as u64);
+            self.totals.nanoseconds[index].add((self.clock - began).as_nanos() as u64);
         }
-        now
     }
 }

@@ -16,10 +16,11 @@ use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::RedisOptions;
-use super::batch::BatchOutcome;
 use super::commands::{Access, COMMANDS, CommandSpec};
-use super::error::Result;
+use super::executor::Outcome;
+use super::limits::{RefusalLog, SETTINGS};
 use super::pipeline::Step;
+use super::reply::ReplyBuffer;
 use crate::replica::TraceContext;
 use crate::requests::{RequestMetrics, SECONDS, is_sampled, trace_context};
 
@@ -29,6 +30,7 @@ pub struct RedisMetrics {
     pub(super) dropped_subscribers: IntCounterVec,
     pub(super) slow_scripts: IntCounter,
     pub(super) stopped_scripts: IntCounterVec,
+    refusals: RefusalLog,
     commands: IntCounterVec,
     errors: IntCounterVec,
     durations: HistogramVec,
@@ -68,6 +70,12 @@ impl RedisMetrics {
                 "limit",
                 &["time", "memory"],
             ),
+            refusals: RefusalLog::new(from_zero(
+                "causeway_redis_limit_refusals_total",
+                "Commands of the Redis protocol that a limit refused.",
+                "setting",
+                &SETTINGS,
+            )),
             dropped_subscribers: from_zero(
                 "causeway_redis_dropped_subscribers_total",
                 "Subscribers that were disconnected because they missed messages.",
@@ -94,14 +102,17 @@ impl RedisMetrics {
         series.map(|it| (it.get_label()[0].value().to_owned(), it.get_counter().get_value() as u64)).collect()
     }
 
-    pub(super) fn answered(&self, steps: &[Step], errors: &[&'static str]) {
+    pub(super) fn answered(&self, steps: &[Step], replies: &ReplyBuffer) {
         for step in steps {
             let exec = matches!(step, Step::Exec(_)).then(CommandSpec::exec);
             for spec in step.commands().iter().map(|command| command.spec).chain(exec) {
                 self.commands_found[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
             }
         }
-        for code in errors {
+        for refusal in &replies.refusals {
+            self.refusals.note(refusal);
+        }
+        for code in &replies.errors {
             self.errors.with_label_values(&[code]).inc();
             match *code {
                 "NOAUTH" | "WRONGPASS" => self.shared.access_denied.with_label_values(&["not-authenticated"]).inc(),
@@ -163,17 +174,17 @@ impl<'a> BatchTelemetry<'a> {
         Some(context.span().span_context()).filter(|span| span.is_valid()).map(trace_context)
     }
 
-    pub(super) fn end(self, outcome: &Result<BatchOutcome>) {
+    pub(super) fn end(self, outcome: &Outcome) {
         let Some(duration) = self.duration else { return };
-        let (seconds, dot) =
-            (self.began.elapsed().as_secs_f64(), outcome.as_ref().ok().and_then(|outcome| outcome.dot));
+        let seconds = self.began.elapsed().as_secs_f64();
+        let dot = if let Outcome::Done(result) = outcome { result.dot } else { None };
         duration.observe(seconds);
         if dot.is_some() {
             self.metrics.shared.writes.observe(seconds);
         }
         let Some(span) = self.span else { return };
         span.record("causeway.dot", dot.map(display));
-        if let Err(error) = outcome {
+        if let Outcome::Refused { error, .. } = outcome {
             span.record("error.type", error.code).record("otel.status_code", "ERROR");
         }
     }

@@ -4,9 +4,8 @@
 //! failure. This module must not look into what is sent.
 
 use axum::http::StatusCode;
-use bytes::Bytes;
 
-use super::connection::{PeerConnection, PeerReply};
+use super::connection::{CallBody, PeerConnection, PeerReply};
 use super::failure::PushFailure;
 use crate::causality::NodeId;
 use crate::security::auth::{self, Challenge, Digest, Keyring, RejectReason, RequestSigner, SharedKeyring, SignedCall};
@@ -39,7 +38,7 @@ impl PeerCalls {
         &self,
         wire: &PeerConnection<'_>,
         path: &str,
-        body: Bytes,
+        body: CallBody,
     ) -> Result<PeerReply, PushFailure> {
         let keys = self.keys.current();
         if keys.signing_id().is_none() {
@@ -66,7 +65,7 @@ impl PeerCalls {
 
     /// Asks the peer for the challenge that requests must name.
     async fn hello(&self, wire: &PeerConnection<'_>, keys: &Keyring) -> Result<Challenge, PushFailure> {
-        let (body, empty) = (Bytes::new(), auth::digest(&[]));
+        let (body, empty) = (CallBody::from(Vec::new()), auth::digest(&[]));
         let reply = match self.signed(wire, keys, HELLO_CALL, None, body, empty).await? {
             Ok(reply) => reply,
             Err(reply) if reply.status == StatusCode::NOT_FOUND => return Err(PushFailure::KnowsNoSecrets),
@@ -84,7 +83,7 @@ impl PeerCalls {
         keys: &Keyring,
         path: &str,
         challenge: Option<Challenge>,
-        body: Bytes,
+        body: CallBody,
         digest: Digest,
     ) -> Result<Result<PeerReply, PeerReply>, PushFailure> {
         let call = self.caller.sign(keys, METHOD, path, challenge, digest);
@@ -99,11 +98,11 @@ impl PeerCalls {
     }
 }
 
-async fn digest(body: Bytes) -> Result<Digest, PushFailure> {
+async fn digest(body: CallBody) -> Result<Digest, PushFailure> {
     if body.len() <= MAX_DIGESTED_INLINE_BYTES {
-        return Ok(auth::digest(&body));
+        return Ok(auth::digest_of_parts(&body.0));
     }
-    let digested = tokio::task::spawn_blocking(move || auth::digest(&body)).await;
+    let digested = tokio::task::spawn_blocking(move || auth::digest_of_parts(&body.0)).await;
     digested.map_err(|error| PushFailure::Unreadable(error.to_string()))
 }
 

@@ -24,6 +24,22 @@ const MAX_ANSWER_BYTES: usize = 1 << 20;
 /// How much of an unexpected answer's body is shown.
 const MAX_SHOWN_BYTES: usize = 200;
 
+/// The body of a request, in parts that other bodies may share.
+#[derive(Clone)]
+pub(super) struct CallBody(pub(super) Vec<Bytes>);
+
+impl CallBody {
+    pub(super) fn len(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+}
+
+impl<T: Into<Bytes>> From<T> for CallBody {
+    fn from(whole: T) -> Self {
+        Self(vec![whole.into()])
+    }
+}
+
 pub(super) struct PeerConnection<'a> {
     pub(super) client: &'a Client,
     /// `http://HOST:PORT`.
@@ -44,7 +60,7 @@ pub(super) struct PeerReply {
 
 impl PeerConnection<'_> {
     /// Posts `body` with the request signature `proof`.
-    pub(super) async fn post(&self, path: &str, body: Bytes, proof: &str) -> Result<PeerReply, PushFailure> {
+    pub(super) async fn post(&self, path: &str, body: CallBody, proof: &str) -> Result<PeerReply, PushFailure> {
         let failed = |error| PushFailure::of_request(error, self.connect_timeout);
         let request = self.client.post(format!("{}{path}", self.url)).header(auth::HEADER, proof);
         let request = request.header(CONTENT_TYPE, message::CONTENT_TYPE).header(CONTENT_LENGTH, body.len());
@@ -101,16 +117,19 @@ impl PeerReply {
 }
 
 /// The body in chunks, so that it shows whether the connection takes them.
-fn in_chunks(body: Bytes, progress: Arc<LastProgress>) -> Body {
-    if body.len() <= CHUNK_BYTES {
-        return Body::from(body);
+fn in_chunks(CallBody(parts): CallBody, progress: Arc<LastProgress>) -> Body {
+    if let [only] = &parts[..]
+        && only.len() <= CHUNK_BYTES
+    {
+        return Body::from(only.clone());
     }
-    Body::wrap_stream(stream::unfold(body, move |mut rest| {
+    let chunks_of = |mut rest: Bytes| {
+        std::iter::from_fn(move || (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES))))
+    };
+    Body::wrap_stream(stream::iter(parts.into_iter().flat_map(chunks_of).map(move |chunk| {
         progress.note();
-        let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
-        let next = (!chunk.is_empty()).then_some((Ok::<_, std::io::Error>(chunk), rest));
-        std::future::ready(next)
-    }))
+        Ok::<_, std::io::Error>(chunk)
+    })))
 }
 
 /// When data last moved.

@@ -22,16 +22,15 @@ use super::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 use crate::format::state_transfer;
 use crate::format::{FormatError, message};
 use crate::node::{NodeHandle, PushError};
-use crate::replica::{MAX_PUSH_BYTES, Rejection};
+use crate::replica::Rejection;
 use crate::security::auth::SharedKeyring;
 use crate::security::guard::{self, GuardMetrics, PeerGuard};
 
-/// The largest chunk of a state. A chunk has at least one key, with all its siblings.
-const MAX_CHUNK_BYTES: usize = MAX_ALL_BYTES;
+/// What a push may have besides its largest op.
+const ENVELOPE_BYTES: usize = 1 << 20;
 
-/// Limit for all pushes and chunks together, from when they are read until they are answered. The next one waits for
-/// room.
-const MAX_ALL_BYTES: usize = 2 * MAX_PUSH_BYTES;
+/// Every node has so much [room](Endpoint::room), whatever its settings.
+const MIN_ROOM_BYTES: usize = 128 << 20;
 
 /// The unit in which room is counted. Each request takes at least one, even a digest.
 const ROOM_UNIT_BYTES: usize = 1 << 10;
@@ -46,7 +45,11 @@ const MAX_DECODED_INLINE_BYTES: usize = 32 << 10;
 #[derive(Clone)]
 struct Endpoint {
     node: NodeHandle,
+    max_push_bytes: usize,
+    /// For all pushes and chunks together, from when they are read until they are answered. One chunk may take all of it,
+    /// because it has at least one key with all its siblings.
     room: Arc<Semaphore>,
+    room_bytes: usize,
     refused: Arc<VersionRefusals>,
 }
 
@@ -56,16 +59,20 @@ pub struct EndpointOptions {
     pub keys: SharedKeyring,
     /// Random bits of this process.
     pub boot: u64,
+    pub max_op_bytes: usize,
     pub metrics: GuardMetrics,
 }
 
 /// The routes of the replication endpoint.
 pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
-    let room = Arc::new(Semaphore::new(MAX_ALL_BYTES / ROOM_UNIT_BYTES));
+    let max_push_bytes = options.max_op_bytes + ENVELOPE_BYTES;
+    let room_bytes = max_push_bytes.max(MIN_ROOM_BYTES);
+    let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let calls = calls.with_state(Endpoint { node, room, refused: Arc::default() }).merge(report).merge(role);
+    let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, refused: Arc::default() };
+    let calls = calls.with_state(endpoint).merge(report).merge(role);
     let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
@@ -87,7 +94,7 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Response {
 
 impl Endpoint {
     async fn take(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), MAX_PUSH_BYTES)?;
+        let length = check(request.headers(), self.max_push_bytes)?;
         let _room = self.room(length).await?;
         let body = read(request.into_body(), length).await?;
         let push = decode(body, message::decode_push).await?.inspect_err(|error| self.refused.note(error))?;
@@ -96,7 +103,7 @@ impl Endpoint {
     }
 
     async fn take_chunk(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), MAX_CHUNK_BYTES)?;
+        let length = check(request.headers(), self.room_bytes)?;
         let _room = self.room(length).await?;
         let body = read(request.into_body(), length).await?;
         let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| self.refused.note(error))?;
@@ -105,7 +112,7 @@ impl Endpoint {
     }
 
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PushRefusal> {
-        let units = (bytes / ROOM_UNIT_BYTES + 1).min(MAX_ALL_BYTES / ROOM_UNIT_BYTES) as u32;
+        let units = (bytes / ROOM_UNIT_BYTES + 1).min(self.room_bytes / ROOM_UNIT_BYTES) as u32;
         match timeout(PATIENCE, self.room.clone().acquire_many_owned(units)).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(PushRefusal::Busy("other pushes use all the memory for pushes".to_owned())),

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{Instrument, Span};
 
 use super::SenderOptions;
+use super::connection::CallBody;
 use super::failure::PushFailure;
 use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
 use super::transport::Transport;
@@ -17,10 +19,13 @@ use crate::format::message;
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use crate::node::{NodeHandle, Observer, PushAttempt, TransferProgress};
 use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
-use crate::storage::{BatchLimit, StorageError};
+use crate::storage::{BatchLimit, StorageError, StoredOp};
 
 /// The smallest batch limit, for connections that are too slow for larger batches.
 const MIN_BATCH_BYTES: usize = 4 << 10;
+
+/// The body of a push does not copy a larger op.
+const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(super) struct Sender {
     link: LinkId,
@@ -38,11 +43,13 @@ pub(super) struct Sender {
     stuck_timeout: Duration,
     /// Whether it was logged that the peer can't take a state.
     is_refusal_logged: bool,
+    /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
+    oversized: Option<Dot>,
 }
 
 /// A push, ready to be sent.
 struct EncodedPush {
-    body: Vec<u8>,
+    body: CallBody,
     ops: Vec<OpRange>,
 }
 
@@ -70,6 +77,7 @@ impl Sender {
             pace,
             stuck_timeout,
             is_refusal_logged,
+            oversized: None,
         }
     }
 
@@ -92,7 +100,10 @@ impl Sender {
         }
     }
 
-    async fn carry_out(&mut self, order: SendOrder) {
+    async fn carry_out(&mut self, mut order: SendOrder) {
+        if let Some(Dot { origin, counter }) = self.oversized {
+            order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
+        }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
             self.give_up("another node has this address");
@@ -137,6 +148,9 @@ impl Sender {
                 let outcome = self.transport.push(body).instrument(span.clone()).await;
                 if !ops.is_empty() {
                     self.adapt(outcome.as_ref().err());
+                }
+                if let Err(PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _)) = outcome {
+                    self.oversized = ops.first().map(|range| range.origin.dot(range.last));
                 }
                 let about = if ops.is_empty() && outcome.is_err() { wanted } else { ops.clone() };
                 (about, ops.iter().map(|range| range.origin.dot(range.last)).collect(), outcome)
@@ -232,6 +246,7 @@ impl Sender {
 
     fn end_transfer(&mut self) {
         self.transfer = None;
+        self.oversized = None;
         self.handle.set_transfer_progress(self.link, None);
     }
 
@@ -250,16 +265,15 @@ impl Sender {
     /// work.
     async fn batch(&self, push: Push, wanted: Vec<OpRange>, probe: bool) -> (Result<EncodedPush, PushFailure>, Span) {
         if wanted.is_empty() {
-            return (Ok(EncodedPush { body: message::encode_push(&push, &[] as &[&[u8]]), ops: wanted }), Span::none());
+            return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
         }
         let (handle, limit) = (self.handle.clone(), self.limit);
         let (observer, url) = (self.observer.clone(), self.url.clone());
         let read = tokio::task::spawn_blocking(move || {
             let stored = if probe { Ok(Vec::new()) } else { handle.ops(&wanted, limit) };
             let batch = stored.map(|stored| {
-                let bytes: Vec<&[u8]> = stored.iter().map(|op| &*op.bytes).collect();
                 let ops = ranges(stored.iter().map(|op| op.dot));
-                EncodedPush { body: message::encode_push(&push, &bytes), ops }
+                EncodedPush { body: encode(&push, &stored), ops }
             });
             let carried = batch.as_ref().ok().map(|batch| &batch.ops).filter(|ops| !ops.is_empty());
             let span = observer.trying(push.to, &url, carried.unwrap_or(&wanted));
@@ -304,6 +318,16 @@ impl Sender {
             error,
             span,
         });
+    }
+}
+
+fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {
+    match ops {
+        [large] if large.bytes.len() > MAX_COPIED_BYTES => {
+            let [before, after] = message::encode_push_around(push, &large.bytes);
+            CallBody(vec![before.into(), large.bytes.clone(), after.into()])
+        }
+        _ => message::encode_push(push, &Vec::from_iter(ops.iter().map(|op| &op.bytes))).into(),
     }
 }
 

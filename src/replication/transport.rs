@@ -9,7 +9,7 @@ use reqwest::Client;
 use rustls::ClientConfig;
 
 use super::calls::PeerCalls;
-use super::connection::{LastProgress, PeerConnection};
+use super::connection::{CallBody, LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
 use super::{CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
@@ -20,6 +20,9 @@ use crate::replica::PushAnswer;
 
 /// How often the peer's network is probed while the peer works on an answer.
 const KEEPALIVE: Duration = Duration::from_secs(1);
+
+/// A peer gets more time to answer a large push. Otherwise it would get the push again while it still applies it.
+const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// Reaches one peer over one connection at a time.
 pub(super) struct Transport {
@@ -50,14 +53,16 @@ impl Transport {
     }
 
     /// Sends one push and waits for its answer.
-    pub(super) async fn push(&mut self, body: Vec<u8>) -> Result<PushAnswer, PushFailure> {
-        self.exchange(CALL, body.into(), self.progress_timeout, message::decode_answer).await
+    pub(super) async fn push(&mut self, body: impl Into<CallBody>) -> Result<PushAnswer, PushFailure> {
+        let body = body.into();
+        let patience = self.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
+        self.exchange(CALL, body, patience, message::decode_answer).await
     }
 
     /// Sends one chunk of a state and waits for its answer.
     pub(super) async fn chunk(&mut self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let patience = if is_last { self.install_timeout } else { self.progress_timeout };
-        match self.exchange(TRANSFER_CALL, body, patience, state_transfer::decode_answer).await {
+        match self.exchange(TRANSFER_CALL, body.into(), patience, state_transfer::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
         }
@@ -71,7 +76,7 @@ impl Transport {
     async fn exchange<T>(
         &mut self,
         path: &str,
-        body: Bytes,
+        body: CallBody,
         patience: Duration,
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {

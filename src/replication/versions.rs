@@ -1,7 +1,8 @@
 //! Logs messages of other versions that can't be read here, once for each kind of refusal.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::format::FormatError;
 
@@ -17,7 +18,7 @@ impl VersionRefusals {
         if !error.is_of_another_version() {
             return;
         }
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) {
             tracing::warn!(%error, "refusing a message from a peer of another version: {error}");
         }

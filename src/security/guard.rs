@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -19,6 +19,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::stream;
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Registry, register_int_counter_vec_with_registry};
 use tokio::time::Instant;
 
@@ -117,7 +118,7 @@ impl PeerGuard {
             return;
         }
         let now = Instant::now();
-        let mut logged = self.0.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.logged.lock();
         logged.retain(|_, at| now.duration_since(*at) < QUIET);
         if logged.len() >= MAX_LOGGED || logged.contains_key(&(from, why.reason())) {
             return;

@@ -2,7 +2,9 @@
 //! numbers. Both drop only data below the lowest hold.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The held positions, each with the number of its holds. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +20,7 @@ pub struct Hold {
 impl Holds {
     /// Holds a position. Reads it under the lock, so that [`lowest`](Self::lowest) can't pass it meanwhile.
     pub(super) fn hold(&self, position: impl FnOnce() -> u64) -> Hold {
-        let mut held = self.lock();
+        let mut held = self.0.lock();
         let position = position();
         *held.entry(position).or_default() += 1;
         Hold { position, holds: self.clone() }
@@ -26,14 +28,9 @@ impl Holds {
 
     /// Returns the lowest held position, but at most `limit`. Reads the limit under the lock.
     pub(super) fn lowest(&self, limit: impl FnOnce() -> u64) -> u64 {
-        let held = self.lock();
+        let held = self.0.lock();
         let limit = limit();
         held.keys().next().map_or(limit, |lowest| limit.min(*lowest))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
-        // A panic can't leave the map inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -45,7 +42,7 @@ impl Clone for Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        let mut held = self.holds.lock();
+        let mut held = self.holds.0.lock();
         if let Some(holders) = held.get_mut(&self.position) {
             *holders -= 1;
             if *holders == 0 {

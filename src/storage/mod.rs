@@ -43,7 +43,7 @@ pub struct StoreIdentity {
     pub node: NodeId,
 }
 
-/// The methods of a store that tests wrap, to hold them up or make them fail. It dereferences to the store itself.
+/// The methods of a store that tests wrap, to hold them up or make them fail. [`disk`](Self::disk) has the others.
 pub trait Storage: KeyStates + Send + Sync + 'static {
     fn disk(&self) -> &DiskStorage;
 
@@ -68,14 +68,6 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError>;
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError>;
-}
-
-impl std::ops::Deref for dyn Storage {
-    type Target = DiskStorage;
-
-    fn deref(&self) -> &DiskStorage {
-        self.disk()
-    }
 }
 
 /// What a store remembers about the versions in its cluster.

@@ -11,7 +11,9 @@ import pytest
 from nodes import Cluster
 from support import TIMEOUT_SECONDS, apps_python, needing, output_of, running
 
-DRIVERS = Path(os.environ["CAUSEWAY_TEST_APPS"])
+DRIVERS = {
+    Path(path).stem.removeprefix("app_"): Path(path) for path in os.environ["CAUSEWAY_TEST_DRIVERS"].splitlines()
+}
 
 # These scenarios fail without the command. All others must pass.
 MISSING_COMMANDS = {
@@ -30,18 +32,18 @@ MISSING_COMMANDS = {
 def all_scenarios() -> list[str]:
     """Returns the functions that a driver registers, by `scenario` or by a decorator of its own."""
     scenarios = []
-    for driver in sorted(DRIVERS.glob("app_*.py")):
-        statements = ast.parse(driver.read_text()).body
+    for driver, path in DRIVERS.items():
+        statements = ast.parse(path.read_text()).body
         functions = [each for each in statements if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)]
         names = [each.name for each in functions if any(isinstance(mark, ast.Name) for mark in each.decorator_list)]
         assert names, driver
-        scenarios += [f"{driver.stem.removeprefix('app_')}/{name}" for name in names]
+        scenarios += [f"{driver}/{name}" for name in names]
     return scenarios
 
 
 def check(scenario: str, port: int) -> None:
     driver, name = scenario.split("/")
-    command = [apps_python(), f"{DRIVERS}/app_{driver}.py", "127.0.0.1", str(port), name]
+    command = [apps_python(), str(DRIVERS[driver]), "127.0.0.1", str(port), name]
     with running(command, stdout=subprocess.PIPE) as process:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
     assert (process.returncode, output.split()) == (0, ["ok", name]), output

@@ -74,7 +74,7 @@ def test_a_cart_keeps_the_items_of_both_sides(cluster: Cluster, sites: list[str]
     with cluster.without(0):
         assert ann.visit(0, "/cart?add=tea&remove=milk") == "bread tea"
         ann.visit(0, "/logout")
-        assert ann.visit(1, "/cart?add=jam") == "bread jam milk"
+        assert ann.visit(1, "/cart?add=jam") == "bread milk jam"
         assert ann.everywhere("/user") == ["nobody", "ann", "ann"]
     cluster.until_equal()
     assert ann.everywhere("/user") == ["nobody"] * 3

@@ -41,12 +41,18 @@ need_redis_server() { # Debian's package redis-server would start a service. Its
 }
 
 need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries and programs that its drivers need
-  CAUSEWAY_TEST_APPS=$(readlink -f "$1")
-  export CAUSEWAY_TEST_APPS CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
+  CAUSEWAY_TEST_DRIVERS=$(readlink -f "$1"/app_*.py)
+  export CAUSEWAY_TEST_DRIVERS CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
   { cat "$1/requirements.txt" && echo valkey==6.2.0; } >"$scratch/requirements.txt"
   (need_python redis-apps "$scratch/requirements.txt")
   # Installing the exporter would start a service.
   PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
+}
+
+need_laravel() { # need_laravel DRIVER: installs Laravel, and adds its driver to those of need_redis_apps
+  [ -f "$1" ] || { leave_out "Laravel, whose driver is not at $1" && return; }
+  need_packages php-cli php-redis php-laravel-framework
+  CAUSEWAY_TEST_DRIVERS+=$'\n'$(readlink -f "$1")
 }
 
 need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a program from conda-forge, unless it is on the PATH

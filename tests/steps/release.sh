@@ -39,7 +39,7 @@ step_package() {
 
 # The tests of processes, with more kills and disk faults than in CI. The steps `conformance` and `long` have the others.
 step_static() {
-  local others='test(/^cluster::scenarios::/) | test(/^(faults|redis::removals)::.*::long_/)'
+  local others='test(/^cluster::scenarios::/) | test(/^(faults|redis::removals)::.*::long_/) | test(/^redis::cliffs::/)'
   need_static_binary
   need_haproxy
   need_nextest
@@ -135,6 +135,7 @@ step_redis() {
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
     need_redis_apps "$kits/apps"
+    need_laravel "$kits/more-apps/app_laravel.py"
     for program in gitea=1.25.5 oauth2-proxy=7.15.1 traefik=3.7.1; do
       need_conda_package "${program%=*}" "${program#*=}"
       # The names of a program's tests contain the first word of its own name.
@@ -172,19 +173,29 @@ step_console() {
 }
 
 long_removals='test(/^redis::removals::.*::long_/)'
+long_cliffs='test(/^redis::cliffs::/)'
 
-# A part of the step `long`. Its image has a name of its own, because other steps build theirs meanwhile.
+# These two are parts of the step `long`.
 step_removals() {
-  export CAUSEWAY_IMAGE=causeway-test:removals
+  run_capped "$long_removals"
+}
+
+step_cliffs() {
+  run_capped "$long_cliffs"
+}
+
+run_capped() { # run_capped FILTER: the image has a name of its own, because other steps build theirs meanwhile
+  export CAUSEWAY_IMAGE=causeway-test:capped
   need_static_binary
   need_docker
   deploy/offline/node-image --from "$binary"
-  run_ignored "$long_removals" --test-threads 1 --success-output final
+  run_ignored "$1" --test-threads 1 --success-output final
 }
 
 step_long() {
-  run_ignored "($long_tests) - ${tests_of[compose]} - $long_removals"
+  run_ignored "($long_tests) - ${tests_of[compose]} - $long_removals - $long_cliffs"
   (step_removals)
+  (step_cliffs)
   timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages

@@ -4,6 +4,7 @@ mod attacks;
 mod authentication;
 mod catch_up;
 mod collections;
+mod commands;
 mod copy;
 mod expiry;
 mod failover;
@@ -54,6 +55,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "ordered",
         about: "a sorted set of a million members; a queue after ten million jobs",
         run: ordered::run_all,
+    },
+    Scenario {
+        name: "commands",
+        about: "each Redis command on a thousand and a million elements, beside Valkey",
+        run: commands::run_all,
     },
     Scenario { name: "nodes", about: "writes on one or all of three nodes, until all have them", run: nodes::run_all },
     Scenario { name: "latency", about: "from acknowledgement to visible on another node", run: latency::run_all },

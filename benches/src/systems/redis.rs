@@ -20,13 +20,18 @@ pub fn start_all(directory: &Path, shape: Shape) -> Result<Vec<System>> {
 }
 
 fn start(name: &'static str, program: &Path, directory: &Path, shape: Shape) -> Result<System> {
+    let system = start_empty(name, program, directory)?;
+    fill(system.ports[0], &write_command(shape, shape.keys_a_request()), shape.keys)?;
+    Ok(system)
+}
+
+pub fn start_empty(name: &'static str, program: &Path, directory: &Path) -> Result<System> {
     let port = free_ports(1)?[0];
     let mut command = Command::new(program);
     command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
     let mut process = Process::start(name, directory, &command)?;
     process.until("ready", || TcpStream::connect(("127.0.0.1", port)).is_ok())?;
-    fill(port, &write_command(shape, shape.keys_a_request()), shape.keys)?;
     Ok(System { name, processes: vec![process], ports: vec![port] })
 }
 

@@ -24,6 +24,34 @@ pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, valu
     })
 }
 
+/// Like [`seal`], for a value that borrows `inner` once. Returns the bytes before and after that.
+pub(super) fn seal_around<T: Encode<()>>(version: u8, value: &T, inner: &[u8]) -> [Vec<u8>; 2] {
+    let mut parts = Surroundings { inner, before: vec![version], after: None };
+    minicbor::encode(value, &mut parts).expect("writing to memory can't fail");
+    let mut after = parts.after.expect("the encoder writes borrowed bytes in one piece");
+    after.extend(frame::checksum(&[&parts.before, inner, &after]));
+    [parts.before, after]
+}
+
+struct Surroundings<'a> {
+    inner: &'a [u8],
+    before: Vec<u8>,
+    after: Option<Vec<u8>>,
+}
+
+impl Write for Surroundings<'_> {
+    type Error = Infallible;
+
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        match &mut self.after {
+            Some(after) => after.extend_from_slice(bytes),
+            None if std::ptr::eq(bytes, self.inner) => self.after = Some(Vec::new()),
+            None => self.before.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+}
+
 /// Returns the length of a value's CBOR.
 pub(super) fn length<T: Encode<()>>(value: T) -> usize {
     let mut count = ByteCount(0);

@@ -21,9 +21,17 @@ pub(super) fn seal_with_room(version: u8, more_bytes: usize, write: impl FnOnce(
     let mut bytes = Vec::with_capacity(USUAL_BYTES + more_bytes);
     bytes.push(version);
     write(&mut bytes);
-    let checksum = crc32fast::hash(&bytes);
-    bytes.extend_from_slice(&checksum.to_le_bytes());
+    bytes.extend(checksum(&[&bytes]));
     bytes
+}
+
+/// Returns the end of the frame that begins with these parts.
+pub(super) fn checksum(parts: &[&[u8]]) -> [u8; CHECKSUM_BYTES] {
+    let mut hasher = crc32fast::Hasher::new();
+    for part in parts {
+        hasher.update(part);
+    }
+    hasher.finalize().to_le_bytes()
 }
 
 /// Checks a frame and returns its payload. `known` is its only readable version; `what` names the record in errors.

@@ -111,6 +111,11 @@ pub fn encode_push(push: &Push, ops: &[impl AsRef<[u8]>]) -> Vec<u8> {
     dto::seal(VERSION, &write_push(push, ops))
 }
 
+/// Returns the bytes before and after the only op of a push. The op is not copied, so the pushes to all peers can share it.
+pub fn encode_push_around(push: &Push, op: &[u8]) -> [Vec<u8>; 2] {
+    dto::seal_around(VERSION, &write_push(push, &[op]), op)
+}
+
 /// Decodes a push, and checks each of its ops.
 pub fn decode_push(bytes: &[u8]) -> Result<Push, FormatError> {
     read_push(PUSH, dto::open(PUSH, VERSION, bytes)?)

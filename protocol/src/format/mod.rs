@@ -10,6 +10,7 @@
 pub mod ancestry;
 pub mod backup;
 pub mod base;
+pub mod block_counts;
 pub mod checkpoint;
 pub mod context;
 mod dto;

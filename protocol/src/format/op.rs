@@ -12,7 +12,9 @@ use super::{FormatError, ancestry, dto, frame, removal};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
-use crate::types::{BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Message, Meta, MinProtocol, Name, Value};
+use crate::types::{
+    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, KeyCause, Message, Meta, MinProtocol, Name, Value,
+};
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
@@ -73,6 +75,8 @@ struct EntryDto<'a> {
     elements: Option<List<'a, ElementEntry>>,
     #[b(7)]
     removals: Option<List<'a, BulkRemoval>>,
+    #[n(8)]
+    cause: Option<u8>,
 }
 
 #[derive(Encode, Decode)]
@@ -87,9 +91,13 @@ struct TraceDto {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches, meta, elements, removals } = self;
+        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause } = self;
         let (key, replaces) = (&**key, List::Borrowed(replaces));
-        if !removals.is_empty() {
+        if let Some(cause) = cause {
+            let expiry = expiry.is_set().then_some(expiry);
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, *cause as u8)
+                .encode(to, context)
+        } else if !removals.is_empty() {
             let expiry = expiry.is_set().then_some(expiry);
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals).encode(to, context)
         } else if meta.is_some() || !elements.is_empty() {
@@ -105,11 +113,15 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals } = from.decode_with(context)?;
+        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause } =
+            from.decode_with(context)?;
         let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
         let (meta, elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
         let removals = removals.map(List::into_vec).unwrap_or_default();
-        Ok(Self { key: key.into(), value, replaces: replaces.into_vec(), expiry, touches, meta, elements, removals })
+        let known = |number| KeyCause::of_number(number).ok_or(decode::Error::message("a cause is unknown"));
+        let cause = cause.map(known).transpose()?;
+        let replaces = replaces.into_vec();
+        Ok(Self { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause })
     }
 }
 

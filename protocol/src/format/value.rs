@@ -188,6 +188,8 @@ struct MetaDto<'a> {
     is_apart: Option<bool>,
     #[n(5)]
     over: Option<u64>,
+    #[n(6)]
+    ordinal: Option<u64>,
 }
 
 impl<C> Encode<C> for Meta {
@@ -200,6 +202,7 @@ impl<C> Encode<C> for Meta {
             name: self.name.as_deref().map(Into::into),
             is_apart: self.is_apart.then_some(true),
             over: Some(self.over.0).filter(|over| *over > 0),
+            ordinal: Some(self.ordinal).filter(|ordinal| *ordinal > 0),
         };
         dto.encode(to, context)
     }
@@ -207,7 +210,7 @@ impl<C> Encode<C> for Meta {
 
 impl<'b, C> Decode<'b, C> for Meta {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let MetaDto { since, written, resets, name, is_apart, over } = from.decode_with(context)?;
+        let MetaDto { since, written, resets, name, is_apart, over, ordinal } = from.decode_with(context)?;
         let reset = |(part, run, total, at): (Dot, u64, Number, u64)| Reset { part, run, total, at: WallMs(at) };
         Ok(Self {
             since: WallMs(since),
@@ -216,6 +219,7 @@ impl<'b, C> Decode<'b, C> for Meta {
             name: name.map(|name| Arc::from(&name[..])),
             is_apart: is_apart.unwrap_or(false),
             over: Hlc(over.unwrap_or(0)),
+            ordinal: ordinal.unwrap_or(0),
         })
     }
 }

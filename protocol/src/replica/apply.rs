@@ -9,7 +9,10 @@ use super::effect::{KeyUpdate, RecordChange, WriteError};
 use super::op::Op;
 use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
-use crate::types::{ElementEntry, Entry, Key, KeyStates, KeySummary, Siblings, Unreadable, score_index_changes};
+use crate::types::{
+    CollectionType, ElementEntry, Entry, IndexChange, Key, KeyStates, KeySummary, Siblings, Unreadable,
+    score_index_diff,
+};
 
 /// About the memory that any changed record takes until it is stored.
 const RECORD_BYTES: usize = 1 << 10;
@@ -28,6 +31,12 @@ impl From<ApplyError> for WriteError {
             ApplyError::Unreadable(error) => error.into(),
             ApplyError::KeepsTooMuch { key, limit } => Self::ContextTooOld { key, limit },
         }
+    }
+}
+
+impl From<IndexChange> for RecordChange {
+    fn from(IndexChange { name, before, after }: IndexChange) -> Self {
+        Self { name, before, after }
     }
 }
 
@@ -132,7 +141,7 @@ impl KeyBefore {
         for member in &scan.rescored {
             let before = records.element(&scan.key, member)?;
             let after = scan.mask.apply(member, before.clone());
-            self.rescored.extend(score_index_changes(member, &before, &after).into_iter().map(RecordChange::from));
+            self.rescored.extend(score_index_diff(member, &before, &after).into_iter().map(RecordChange::from));
         }
         self.scans.push(scan);
         Ok(())
@@ -151,13 +160,14 @@ impl KeyBefore {
             removals.push(scan.finish(&mut siblings.tally));
         }
         siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
-        changes.reserve_exact(records.len());
+        let members = entry.elements.iter().filter(|element| element.name.kind() == CollectionType::SortedSet);
+        changes.reserve_exact(records.len() + members.count());
         for ((ElementEntry { name, .. }, before), after) in entry.elements.iter().zip(stored).zip(records) {
             if before.is_empty() && after.is_empty() {
                 continue;
             }
             let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
-            changes.extend(score_index_changes(name, &indexed, &after).into_iter().map(RecordChange::from));
+            changes.extend(score_index_diff(name, &indexed, &after).into_iter().map(RecordChange::from));
             changes.push(RecordChange { name: name.clone(), before, after });
         }
         KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }

@@ -328,13 +328,13 @@ pub struct KeyUpdate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
     pub name: Name,
-    /// Without the long strings and names that are replaced. Empty for a record of the score index.
+    /// Without the long strings and names that are replaced. It may have values that the entry's bulk removals take.
     pub before: Siblings,
     /// Empty: the record is deleted.
     pub after: Siblings,
 }
 
-/// A change whose earlier record does not exist, or does not matter.
+/// A change whose earlier record does not exist.
 impl From<(Name, Siblings)> for RecordChange {
     fn from((name, after): (Name, Siblings)) -> Self {
         Self { name, before: Siblings::default(), after }

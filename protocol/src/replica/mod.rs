@@ -149,8 +149,8 @@ use staging::Staged;
 /// is due at about the same time.
 pub const TICK_MS: u64 = 25;
 
-/// The largest push that a node takes.
-pub const MAX_PUSH_BYTES: usize = 64 << 20;
+/// Every node takes an op of this size, in all releases and with all settings.
+pub const COMMON_OP_BYTES: usize = 63 << 20;
 
 /// The identity and the limits of a replica.
 #[derive(Clone, Debug)]
@@ -204,7 +204,7 @@ impl ReplicaOptions {
             max_trimmed_elements: 1_024,
             scan_slice_records: 1_024,
             max_kept_bytes: KeptBytes::DEFAULT_LIMIT,
-            max_op_bytes: MAX_PUSH_BYTES - (1 << 20),
+            max_op_bytes: COMMON_OP_BYTES,
             max_incarnations: MAX_INCARNATIONS,
             max_waiting_ops: 65_536,
             max_waiting_bytes: 64 << 20,

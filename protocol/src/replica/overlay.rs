@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::iter;
+use std::sync::Arc;
 
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
@@ -11,8 +12,8 @@ use siphasher::sip::SipHasher13;
 use super::effect::{AppliedRemoval, KeyUpdate, RecordChange};
 use crate::causality::{Dot, WallMs};
 use crate::types::{
-    CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed, Sibling,
-    Siblings, StringDigest, Unreadable, join,
+    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed,
+    Sibling, Siblings, StringDigest, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -26,7 +27,9 @@ struct StagedKey {
     elements: BTreeMap<Name, (u64, Siblings)>,
     /// One for each end of a list or a score index that was read.
     windows: RefCell<Vec<EndWindow>>,
-    /// They are applied to `elements` and `windows` already, but maybe not to the store.
+    /// The counts of the stored and staged elements, if they were read since the last commit.
+    counts: RefCell<Option<Arc<BlockCounts>>>,
+    /// They are applied to the other fields already, but maybe not to the store.
     removals: Vec<(u64, AppliedRemoval)>,
 }
 
@@ -129,9 +132,13 @@ impl Overlay {
                 *record = removal.mask.apply(name, std::mem::take(record));
             }
             staged.windows.get_mut().clear();
+            staged.counts.take();
             staged.removals.push((position, removal.clone()));
         }
-        for RecordChange { name, after, .. } in &update.elements {
+        for RecordChange { name, before, after } in &update.elements {
+            if let Some(counts) = staged.counts.get_mut() {
+                Arc::make_mut(counts).change(name, before, after);
+            }
             for window in staged.windows.get_mut() {
                 window.write(name, after);
             }
@@ -144,6 +151,8 @@ impl Overlay {
             if staged.position > through {
                 staged.elements.retain(|_, (last, _)| *last > through);
                 staged.removals.retain(|(position, _)| *position > through);
+                // Only the store splits the blocks that grow.
+                staged.counts.take();
             }
             staged.position > through
         });
@@ -231,6 +240,22 @@ impl KeyStates for StagedRecords<'_> {
             Some(record) => Ok(record.clone()),
             None => Ok(staged.masked(name, self.stored.element(key, name)?)),
         }
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        let Some(staged) = self.overlay.0.get(key) else { return self.stored.block_counts(key, kind) };
+        if let Some(known) = staged.counts.borrow().as_ref().filter(|counts| counts.kind() == kind) {
+            return Ok(Some(known.clone()));
+        }
+        let Some(mut counts) = self.stored.block_counts(key, kind)?.map(Arc::unwrap_or_clone) else { return Ok(None) };
+        for extent in staged.removals.iter().flat_map(|(_, removal)| &removal.extents) {
+            counts.forget(extent);
+        }
+        // The store may have some of the staged ops already, so only its records tell what differs.
+        for (name, record) in staged.select(&NameRange::in_order(kind)) {
+            counts.change(&name, &self.stored.element(key, &name)?, &record);
+        }
+        Ok(Some(staged.counts.borrow_mut().insert(counts.into()).clone()))
     }
 
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {

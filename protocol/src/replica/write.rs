@@ -9,7 +9,7 @@ use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError, WriteRe
 use super::idempotency::request_hash;
 use super::op::{Op, Publication, RequestRecord};
 use super::staging::{OpSource, SiblingDots};
-use super::{KeyStates, Replica};
+use super::{COMMON_OP_BYTES, KeyStates, Replica};
 use crate::causality::{Dot, Origin, Parents};
 use crate::types::{
     Change, ClientKnowledge, Entry, EntryWriter, Key, Message, MinProtocol, NextOp, PreparedEntry, RemovalNotes,
@@ -62,7 +62,10 @@ impl Replica {
             return Err(WriteError::NothingExpired);
         }
         let bytes: usize = entries.iter().map(Entry::max_encoded_bytes).chain(messages.iter().map(Message::size)).sum();
-        let limit = self.options.max_op_bytes;
+        let mut limit = self.options.max_op_bytes;
+        if self.writable < MinProtocol::V5 {
+            limit = limit.min(COMMON_OP_BYTES);
+        }
         if bytes <= limit {
             return Ok(());
         }
@@ -161,12 +164,13 @@ impl Replica {
         };
         self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
+            let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
             let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared, states)? else {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
-            prepared.entries.push(entry);
+            prepared.entries.push(Entry { cause, ..entry });
             prepared.before.keys.push(before);
         }
         Ok(prepared)

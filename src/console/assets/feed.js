@@ -47,7 +47,7 @@ export class Feed {
         h("button", { type: "submit" }, "Show"), this.#pause),
       this.#state, this.#list);
     this.#stream = new Stream({
-      url: () => api.watchPath({ prefix: this.#prefix, after: this.#cursor }),
+      url: () => api.watchPath({ prefix: this.#prefix, after: this.#cursor, collections: "count" }),
       // The node sends an event at least every 15 s.
       quiet_ms: 40_000,
       events: {
@@ -156,8 +156,8 @@ function item({ dot, node, written_at, entries }) {
 
 /** Shows an expiry without a countdown, because the feed does not learn of touches. */
 function entry(change) {
-  const { key, value, base64, expires_at, counter, too_large, replaces } = change;
-  return h("p", { class: "entry" }, keyLink(key), value === null && !base64 && !too_large ? h("i", { class: "muted" }, " deleted") : [" = ", content(change)],
+  const { key, value, base64, expires_at, counter, replaces } = change;
+  return h("p", { class: "entry" }, keyLink(key), value === null && !base64 && !change.count ? h("i", { class: "muted" }, " deleted") : [" = ", content(change)],
     expires_at ? h("small", { class: "muted" }, " set to expire at ", when(expires_at)) : null,
     replaces.length > 1 && !counter && !collectionType(change) ? h("small", { class: "muted" }, ` replaces ${count(replaces.length, "value")}`) : null);
 }

@@ -30,7 +30,7 @@ export function collectionSummary(type, size) {
 export function content(shown) {
   const { value, base64, counter, too_large } = shown;
   const type = collectionType(shown);
-  if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, elementCount(base64)));
+  if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, shown.count ?? elementCount(base64)));
   return [textOrBytes(value, base64), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
 }
 

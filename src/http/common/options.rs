@@ -38,7 +38,7 @@ impl Default for HttpLimits {
             key_bytes: 8 * 1024,
             value_bytes: 8 * 1024 * 1024,
             request_bytes: 16 * 1024 * 1024,
-            entries: 100_000,
+            entries: 250_000,
             answer_bytes: 8 * 1024 * 1024,
             page_keys: 1000,
             watchers: 1024,

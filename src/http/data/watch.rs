@@ -24,7 +24,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use self::change::{LoggedChange, WatchedKeys};
-use self::collections::CollectionReader;
+use self::collections::{CollectionDetail, CollectionReader};
 use self::cursor::Cursor;
 pub(super) use self::cursor::ProcessId;
 use self::log::ChangeBatch;
@@ -67,11 +67,15 @@ refusals!(
         ("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
         Cursors,
         ("key" = Option<String>, Query, description = "Only this key; not together with `prefix`", min_length = 1),
+        ("collections" = Option<String>, Query, pattern = "^(whole|count)$",
+            description = "`count`: an event has the number of a collection's elements, and not its contents. The default is `whole`"),
     ),
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
 )]
 pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
-    let [prefix, key, after] = query::params(request.uri().query(), ["prefix", "key", "after"])?;
+    let [prefix, key, after, collections] =
+        query::params(request.uri().query(), ["prefix", "key", "after", "collections"])?;
+    let detail = CollectionDetail::parse(collections.as_deref())?;
     let keys = watched_keys(prefix.as_deref(), key.as_deref(), &KeyAccess::of(request.extensions()))?;
     let given = Cursor::given(request.headers(), after.as_deref())?;
     let admitted = state.watchers.clone().try_acquire_owned().map_err(|_| {
@@ -89,6 +93,7 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     let watch = WatchStream {
         state: state.clone(),
         keys,
+        detail,
         cursor,
         installations: view.installations,
         last_sent: Instant::now(),
@@ -171,6 +176,7 @@ async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem>
 struct WatchStream {
     state: Arc<DataState>,
     keys: WatchedKeys,
+    detail: CollectionDetail,
     /// Up to where the log was read.
     cursor: Cursor,
     /// How many transferred states the node had installed when the watch began.
@@ -229,9 +235,11 @@ impl WatchStream {
         }
         let turn = self.state.collection_readers.clone().acquire_owned().await;
         let (state, keys, mut rest) = (self.state.clone(), self.keys.clone(), std::mem::take(changes));
+        let detail = self.detail;
         let read = blocking(move || {
             let (_turn, snapshot) = (turn, state.node.snapshot()?);
-            let mut reader = CollectionReader::new(&*snapshot, state.node.cluster_time(), &state.options.limits);
+            let mut reader =
+                CollectionReader::new(&*snapshot, state.node.cluster_time(), &state.options.limits, detail);
             Ok((piece(&mut rest, |change| change.event_with(&keys, &mut reader))?, rest))
         });
         let (events, rest) = read.await?;

@@ -49,7 +49,11 @@ impl<'a> CommitEvents<'a> {
         let has_value = new_end > now || (new_end > WallMs(0) && !writes_nothing);
         let shown = if has_value { update.siblings.shown_before(new_end, key, after)? } else { None };
         let old_end = had_value.then_some(old_end);
-        let transition = KeyTransition { dot: op.dot, hlc: op.hlc, entry, old_end, after: shown };
+        let mut elements = update.elements.iter().filter(|change| !change.name.is_by_score());
+        let keeps_scores = shown
+            .as_ref()
+            .is_some_and(|shown| elements.all(|change| shown.has_same_score(&change.before, &change.after)));
+        let transition = KeyTransition { dot: op.dot, hlc: op.hlc, entry, old_end, after: shown, keeps_scores };
         let mut events = transition
             .events(|end| previous().and_then(|(siblings, records)| siblings.shown_before(end, key, records)))?;
         if is_unannounced && !had_value {

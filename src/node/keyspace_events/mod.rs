@@ -8,18 +8,19 @@ mod commit;
 mod schedule;
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use self::commit::CommitEvents;
 use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
+use super::NodeHandle;
 use super::messages::SinkSlot;
-use super::{NodeHandle, lock};
 use crate::causality::{Dot, WallMs};
 use crate::replica::{Append, Checkpoint, MonoMs, View};
 use crate::storage::{CommitBatch, Snapshot, Storage, StorageError};
@@ -76,9 +77,9 @@ impl KeyspaceEvents {
         checkpoint: &Checkpoint,
     ) -> Result<(), StorageError> {
         let (disk, before) = (storage.disk(), storage.disk().snapshot()?);
-        lock(&self.state).before_commit = Some(before.clone());
+        self.state.lock().before_commit = Some(before.clone());
         let outcome = storage.commit(batch, checkpoint);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.before_commit = None;
         outcome?;
         // Only now: a client that subscribes during the commit may still read the old state.
@@ -99,12 +100,12 @@ impl KeyspaceEvents {
 
     /// Sends the events of an op that has become visible.
     pub(super) fn deliver(&self, op: Dot) {
-        self.send_ready(&mut lock(&self.state), Some(op));
+        self.send_ready(&mut self.state.lock(), Some(op));
     }
 
     /// Forgets what was derived from a state that the node has replaced.
     pub(super) fn reset(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.schedule.clear();
         state.queue.clear();
     }
@@ -121,7 +122,7 @@ impl KeyspaceEvents {
 
     /// Announces a batch of the keys that have expired. Returns whether more may be due.
     fn announce_expired(&self) -> bool {
-        let (mut state, now) = (lock(&self.state), self.cluster_time());
+        let (mut state, now) = (self.state.lock(), self.cluster_time());
         if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_SETBACK_MS < state.schedule.time().0 {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
@@ -135,7 +136,7 @@ impl KeyspaceEvents {
 
     /// Returns the state to walk over, if the schedule needs a walk.
     fn begin_walk(&self, storage: &dyn Storage) -> Option<Arc<dyn Snapshot>> {
-        let mut state = self.wanted().sends(KeyEvent::EXPIRED).then(|| lock(&self.state))?;
+        let mut state = self.wanted().sends(KeyEvent::EXPIRED).then(|| self.state.lock())?;
         let snapshot = state.before_commit.clone().or_else(|| storage.disk().snapshot().ok())?;
         state.schedule.begin_walk(self.cluster_time()).then_some(snapshot)
     }
@@ -150,7 +151,7 @@ impl KeyspaceEvents {
         let mut deadlines = snapshot.walk("", None).map_while(|record| deadline(record).ok());
         loop {
             let batch = Vec::from_iter(deadlines.by_ref().take(BATCH_KEYS));
-            let (is_last, mut state) = (batch.len() < BATCH_KEYS, lock(&self.state));
+            let (is_last, mut state) = (batch.len() < BATCH_KEYS, self.state.lock());
             if !state.schedule.add_walked(batch) || is_last {
                 return state.schedule.end_walk();
             }

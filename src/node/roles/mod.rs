@@ -8,13 +8,13 @@ mod choice;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::choice::{RoleChoice, claims};
-use super::{NodeHandle, ServiceState, lock};
+use super::{NodeHandle, ServiceState};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
@@ -93,7 +93,7 @@ impl NodeHandle {
 
     /// Applies the rule after `change`, publishes the directory, and returns this node's report.
     pub(super) fn choose_roles(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
-        let mut choice = lock(&self.shared.roles.choice);
+        let mut choice = self.shared.roles.choice.lock();
         change(&mut choice);
         let (before, now) = (choice.own.primary, MonoMs(self.shared.epoch.elapsed().as_millis() as u64));
         choice.decide(now, self.service_state() == ServiceState::Serving);

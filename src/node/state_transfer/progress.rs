@@ -1,10 +1,10 @@
 //! The progress of state transfers, for people to see and for the disk reserve.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
 use crate::causality::{NodeId, WallMs};
-use crate::node::lock;
 
 /// The progress of one state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,13 +83,13 @@ impl Transfers {
     }
 
     pub(crate) fn set_sending(&self, place: usize, progress: Option<TransferProgress>) {
-        if let Some(slot) = lock(&self.sending).get_mut(place) {
+        if let Some(slot) = self.sending.lock().get_mut(place) {
             *slot = progress;
         }
     }
 
     pub(crate) fn set_incoming(&self, progress: Option<TransferProgress>) {
-        let mut incoming = lock(&self.incoming);
+        let mut incoming = self.incoming.lock();
         self.is_receiving_state.store(progress.is_some(), Ordering::Release);
         *incoming = progress;
         if progress.is_none() {
@@ -128,11 +128,11 @@ impl Transfers {
     }
 
     pub(crate) fn sending(&self) -> Vec<Option<TransferProgress>> {
-        lock(&self.sending).clone()
+        self.sending.lock().clone()
     }
 
     pub(crate) fn incoming(&self) -> Option<TransferProgress> {
-        *lock(&self.incoming)
+        *self.incoming.lock()
     }
 }
 

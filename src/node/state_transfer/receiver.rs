@@ -8,14 +8,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
 use crate::causality::{NodeId, VersionVector};
 use crate::format::backup::count_keys;
 use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
-use crate::node::{lock, wall_now};
+use crate::node::wall_now;
 use crate::replica::View;
 use crate::storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
 use crate::types::Address;
@@ -40,7 +42,8 @@ const MAX_ROUNDS: usize = 32;
 pub(crate) struct TransferReceiver {
     /// Shows the progress from the first chunk until the state is installed or dropped.
     transfers: Arc<Transfers>,
-    open: Mutex<Option<OpenTransfer>>,
+    /// Its poison shows that a chunk is half written.
+    open: std::sync::Mutex<Option<OpenTransfer>>,
     /// A complete state is being installed. No other transfer can begin meanwhile.
     is_installing: AtomicBool,
     /// Peers already logged as unfit: their state can't replace this node's damaged keys.
@@ -101,7 +104,7 @@ impl TransferReceiver {
         match space {
             ChunkSpace::Ample => view.has_oversized_op && chunk.head.as_ref().is_some_and(is_useless),
             ChunkSpace::InReserve => {
-                let mut used = lock(&self.used_reserve);
+                let mut used = self.used_reserve.lock();
                 let is_early = used.is_some_and(|used| used.elapsed() < LOW_DISK_PAUSE);
                 let declines = chunk.head.as_ref().is_some_and(|head| is_early || is_useless(head));
                 *used = if declines { *used } else { Some(Instant::now()) };
@@ -245,7 +248,7 @@ impl TransferReceiver {
 
     /// Logs, once for each peer, that its state can't replace this node's damaged keys.
     fn log_unfit(&self, peer: NodeId, why: &str) {
-        if lock(&self.unfit).insert(peer) {
+        if self.unfit.lock().insert(peer) {
             tracing::warn!(%peer, "the state of node{peer} can't replace the damaged keys; waiting for another peer: {why}");
         }
     }

@@ -1,9 +1,9 @@
 //! Keyspace notifications, as the sink gets them.
 
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::causality::{Hlc, WallMs};
@@ -24,7 +24,7 @@ impl MessageSink for RecordingSink {
             let [channel, key] = [channel, payload].map(|bytes| str::from_utf8(bytes).unwrap());
             let is_stored = !self.storage.siblings(key).unwrap().is_empty();
             let event = channel.trim_start_matches("__keyevent@0__:");
-            lock(&self.heard).push((format!("{event} {}", key.trim_end()), is_stored));
+            self.heard.lock().push((format!("{event} {}", key.trim_end()), is_stored));
         }
     }
 
@@ -39,7 +39,7 @@ impl MessageSink for RecordingSink {
 
 impl RecordingSink {
     fn take(&self) -> Vec<String> {
-        lock(&self.heard).drain(..).map(|(message, _)| message).collect()
+        self.heard.lock().drain(..).map(|(message, _)| message).collect()
     }
 }
 
@@ -77,7 +77,7 @@ async fn events_of_a_commit_keep_their_place_among_its_messages() {
     assert!(writes.as_mut().now_or_never().is_none());
     drop(gate);
     writes.await.unwrap();
-    assert!(lock(&sink.heard).iter().all(|(_, is_stored)| *is_stored));
+    assert!(sink.heard.lock().iter().all(|(_, is_stored)| *is_stored));
     assert_eq!(sink.take(), ["set a", "said a", "set b", "said b", "set c", "said c"]);
 }
 
@@ -92,10 +92,10 @@ async fn removals_are_silent() {
     run(node, |keys| add(keys, members).map(drop)).await;
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
-    assert!(node.shared.storage.sweeps() > 0);
+    assert!(node.shared.storage.disk().sweeps() > 0);
     tokio::spawn(node.clone().keep_removing_expired());
     tokio::spawn(node.clone().keep_sweeping());
-    wait_until(|| node.shared.storage.sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
+    wait_until(|| node.shared.storage.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);
 }
@@ -114,7 +114,7 @@ async fn keys_beyond_the_memory_of_the_schedule_are_announced_in_order() {
         if node.cluster_time() < end {
             sink.has_subscribers.store(true, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_millis(end.0.saturating_sub(node.cluster_time().0))).await;
-            wait_until(|| lock(&sink.heard).len() >= names.len()).await;
+            wait_until(|| sink.heard.lock().len() >= names.len()).await;
             return assert_eq!(sink.take(), Vec::from_iter(names.iter().map(|name| format!("expired {name}"))));
         }
     }

@@ -1,6 +1,6 @@
 //! What a node tells its sink, and how it admits messages.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::types::Message;
@@ -14,11 +14,11 @@ struct Recording {
 impl MessageSink for Recording {
     fn deliver(&self, messages: &[Message]) {
         let is_readable = !self.storage.snapshot().unwrap().siblings("k").unwrap().is_empty();
-        lock(&self.calls).extend(messages.iter().map(|_| Some(is_readable)));
+        self.calls.lock().extend(messages.iter().map(|_| Some(is_readable)));
     }
 
     fn lose(&self) {
-        lock(&self.calls).push(None);
+        self.calls.lock().push(None);
     }
 
     fn has_event_subscribers(&self) -> bool {
@@ -37,12 +37,12 @@ async fn sink_gets_a_message_between_its_commit_and_its_answer() {
     let sink = Arc::new(Recording { storage: storage.clone(), calls: Mutex::default() });
     running.handle.set_message_sink(sink.clone());
     running.handle.write(with_message(write("k", "v"))).await.unwrap();
-    assert_eq!(*lock(&sink.calls), [Some(true)]);
+    assert_eq!(*sink.calls.lock(), [Some(true)]);
 
     storage.fail.store(true, Ordering::SeqCst);
     running.handle.write(with_message(Write::new(Vec::new()))).await.unwrap_err();
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
-    assert_eq!(*lock(&sink.calls), [Some(true), None], "a read-only node gets no more messages");
+    assert_eq!(*sink.calls.lock(), [Some(true), None], "a read-only node gets no more messages");
 }
 
 #[tokio::test]

@@ -13,10 +13,11 @@ pub mod process;
 mod scrape;
 pub mod watches;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
 
@@ -165,7 +166,7 @@ impl Observer for NodeMetrics {
     }
 
     fn acknowledged(&self, peer: NodeId, _: &[OpRange], _: bool, latencies: &[(u64, Duration)]) {
-        let Some(peer) = self.peers.iter().find(|known| *lock(&known.node) == Some(peer)) else { return };
+        let Some(peer) = self.peers.iter().find(|known| *known.node.lock() == Some(peer)) else { return };
         let observed = peer.acknowledged_seconds.local();
         for (count, latency) in latencies {
             (0..*count).for_each(|_| observed.observe(latency.as_secs_f64()));
@@ -183,7 +184,7 @@ impl Observer for NodeMetrics {
         peer.pushes.with_label_values(&[outcome]).inc();
         if attempt.error.is_none() {
             peer.pushed_ops.inc_by(attempt.ops.iter().map(OpRange::count).sum());
-            *lock(&peer.node) = attempt.node;
+            *peer.node.lock() = attempt.node;
         }
     }
 
@@ -195,10 +196,6 @@ impl Observer for NodeMetrics {
     fn delivery_buffer(&self, _: &View) {}
 
     fn unknown_member(&self, _: NodeId) {}
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns 0 if `at` is in the future, since clocks may differ.

@@ -1,10 +1,11 @@
 //! The observer that the node and its senders call. It returns at once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tracing::Span;
 
@@ -68,12 +69,12 @@ impl TelemetryObserver {
         let Some((error_type, message)) = &attempt.error else { return };
         tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "an attempt to reach a peer failed");
         let failure = AttemptFailure { address: attempt.address.to_string(), error_type, message: message.clone() };
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).insert(attempt.link, failure);
+        self.failures.lock().insert(attempt.link, failure);
     }
 
     /// Logs once that a peer refuses this node as removed, until the peer accepts a push again.
     fn note_removed(&self, attempt: &PushAttempt) {
-        let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut removed = self.removed.lock();
         match &attempt.error {
             None => drop(removed.remove(&attempt.link)),
             Some((error_type, message)) if *error_type == REMOVED && removed.insert(attempt.link) => tracing::warn!(
@@ -105,7 +106,7 @@ impl Observer for TelemetryObserver {
     }
 
     fn peer(&self, link: LinkId, node: Option<NodeId>, change: PeerChange) {
-        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.failures.lock();
         let failure = failures.get(&link);
         let address = failure.map_or("", |failure| &failure.address);
         let peer = node.map_or_else(|| address.to_owned(), name);
@@ -170,7 +171,7 @@ impl Observer for TelemetryObserver {
     }
 
     fn delivery_buffer(&self, view: &View) {
-        let mut since = self.full_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.full_since.lock();
         let ops = view.waiting_ops;
         if view.buffer_full {
             *since = Some(Instant::now());

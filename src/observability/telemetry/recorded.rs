@@ -2,7 +2,9 @@
 //! from the log when they are sent and acknowledged.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
 
 use crate::causality::{Dot, WallMs};
 use crate::format;
@@ -63,7 +65,7 @@ impl RecordedOps {
 
     /// Remembers whether a write is recorded.
     pub(super) fn note(&self, op: &Op) {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner).note(op);
+        self.recent.lock().note(op);
     }
 
     /// Returns recorded ops from the start of these ranges, at most [`MAX_LINKED`].
@@ -86,7 +88,7 @@ impl RecordedOps {
     pub(super) fn in_range(&self, mut range: OpRange) -> impl Iterator<Item = SampledOp> {
         let batches = std::iter::from_fn(move || {
             let rest = (range.count() > 0).then_some(range)?;
-            let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner).start_of(rest);
+            let recent = self.recent.lock().start_of(rest);
             let (sampled, through) = recent.unwrap_or_else(|last| self.read(OpRange { last, ..rest }));
             range.first = through + 1;
             Some(sampled)

@@ -1,14 +1,14 @@
-//! `CLIENT`: names and describes connections. Without the scope `status`, a client sees only those of its own token.
+//! `CLIENT`: names, describes and ends connections. Without the scope `status`, a client sees only those of its own token.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::server::subcommand_error;
-use crate::redis::call::{Call, ClientLibrary, ClientSession};
-use crate::redis::clients::{ClientActivity, ClientBuffers, ClientEntry};
+use crate::redis::call::{Call, ClientLibrary, ClientSession, ReplyMode};
+use crate::redis::clients::{ClientActivity, ClientBuffers, ClientEntry, Unblocking};
 use crate::redis::error::{Result, SYNTAX, error, shown};
 use crate::redis::numbers::integer;
-use crate::redis::reply::{OK, Reply, check_size};
+use crate::redis::reply::{OK, Reply};
 use crate::security::auth::Scope;
 
 const MAX_NAME_BYTES: usize = 1_024;
@@ -22,8 +22,102 @@ pub(super) fn client(call: &mut Call) -> Result<Reply> {
         (b"list", _) => selected(call).and_then(|entries| describe(call, "client|list", entries)),
         (b"setname", 1) => set_name(call).map(|()| OK),
         (b"setinfo", 2) => set_library(call).map(|()| OK),
+        (b"reply", 1) => set_reply_mode(call),
+        (b"kill", 1) => kill_by_address(call),
+        (b"kill", 2..) => kill_by_filters(call),
+        (b"unblock", 1..) => unblock(call),
         _ => Err(subcommand_error(call, subcommand)),
     }
+}
+
+fn set_reply_mode(call: &mut Call) -> Result<Reply> {
+    call.session.reply_mode = match call.option().as_deref() {
+        Some("on") => ReplyMode::On,
+        // The reply of `EXEC` would lack items.
+        Some("off" | "skip") if call.transaction.is_some() => {
+            return Err(error("CLIENT REPLY is not allowed in a transaction"));
+        }
+        Some("skip") if call.session.reply_mode != ReplyMode::Off => ReplyMode::SkipTwo,
+        Some("off" | "skip") => ReplyMode::Off,
+        _ => return Err(SYNTAX),
+    };
+    Ok(OK)
+}
+
+fn kill_by_address(call: &mut Call) -> Result<Reply> {
+    let address = call.bytes()?;
+    let mut clients = call.server.clients.all();
+    clients.retain(|client| client.endpoints.remote.to_string().as_bytes() == address);
+    if kill(call, clients) > 0 { Ok(OK) } else { Err(error("No such client")) }
+}
+
+fn kill_by_filters(call: &mut Call) -> Result<Reply> {
+    let mut clients = call.server.clients.all();
+    let mut spared = Some(call.session.id);
+    while let Some(filter) = call.option() {
+        let value = call.bytes()?;
+        match &filter[..] {
+            "id" => {
+                let id = integer(value).filter(|id| *id > 0).ok_or(error("client-id should be greater than 0"))?;
+                clients.retain(|client| client.id == id.cast_unsigned());
+            }
+            "type" => clients = of_type(clients, value)?,
+            "addr" => clients.retain(|client| client.endpoints.remote.to_string().as_bytes() == value),
+            "laddr" => clients.retain(|client| client.endpoints.local.to_string().as_bytes() == value),
+            "user" if value != b"default" && call.session.grant.is_none() => {
+                return Err(format!("No such user '{}'", shown(value)).into());
+            }
+            "user" => clients.retain(|client| user(&client.activity().session).as_bytes() == value),
+            "skipme" if value.eq_ignore_ascii_case(b"yes") => spared = Some(call.session.id),
+            "skipme" if value.eq_ignore_ascii_case(b"no") => spared = None,
+            _ => return Err(SYNTAX),
+        }
+    }
+    clients.retain(|client| Some(client.id) != spared);
+    Ok(kill(call, clients).into())
+}
+
+/// Returns the number of connections that end.
+fn kill(call: &mut Call, mut clients: Vec<Arc<ClientEntry>>) -> usize {
+    clients.retain(|client| may_manage(call, client));
+    for client in &clients {
+        if client.id == call.session.id {
+            call.session.is_killed = true;
+        } else {
+            call.server.clients.kill(client);
+        }
+    }
+    clients.len()
+}
+
+fn unblock(call: &mut Call) -> Result<Reply> {
+    let id = call.integer();
+    let how = match call.option().as_deref() {
+        _ if call.args.len() > 0 => return Err(SYNTAX),
+        None | Some("timeout") => Unblocking::Timeout,
+        Some("error") => Unblocking::Error,
+        Some(_) => return Err(error("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+    };
+    let client = call.server.clients.find(id?.cast_unsigned());
+    Ok(client.is_some_and(|client| may_manage(call, &client) && client.unblock(how)).into())
+}
+
+fn may_manage(call: &Call, client: &ClientEntry) -> bool {
+    call.may_manage(client.activity().session.grant.as_ref())
+}
+
+fn user(session: &ClientSession) -> &str {
+    session.grant.as_ref().map_or("default", |grant| grant.name())
+}
+
+fn of_type(mut clients: Vec<Arc<ClientEntry>>, name: &[u8]) -> Result<Vec<Arc<ClientEntry>>> {
+    match &name.to_ascii_lowercase()[..] {
+        b"normal" => clients.retain(|client| !client.activity().session.is_subscribed()),
+        b"pubsub" => clients.retain(|client| client.activity().session.is_subscribed()),
+        b"master" | b"replica" | b"slave" => clients.clear(),
+        _ => return Err(format!("Unknown client type '{}'", shown(name)).into()),
+    }
+    Ok(clients)
 }
 
 pub(super) fn set_name(call: &mut Call) -> Result<()> {
@@ -55,15 +149,7 @@ fn selected(call: &mut Call) -> Result<Vec<Arc<ClientEntry>>> {
     let clients = &call.server.clients;
     match (call.option().as_deref(), call.args.len()) {
         (None, _) => Ok(clients.all()),
-        (Some("type"), 1) => match &*call.option().unwrap_or_default() {
-            kind @ ("normal" | "pubsub") => {
-                let is_of_kind =
-                    |entry: &Arc<ClientEntry>| entry.activity().session.is_subscribed() == (kind == "pubsub");
-                Ok(clients.all().into_iter().filter(is_of_kind).collect())
-            }
-            "master" | "replica" | "slave" => Ok(Vec::new()),
-            other => Err(format!("Unknown client type '{other}'").into()),
-        },
+        (Some("type"), 1) => of_type(clients.all(), call.bytes()?),
         (Some("id"), count @ 1..) => {
             call.check_key_count(count)?;
             let ids: Option<BTreeSet<_>> = call.args.clone().map(integer).collect();
@@ -83,7 +169,7 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
             (activity.session, activity.command) = (call.session.clone(), Some(command));
         }
         if sees_all || activity.session.grant == call.session.grant {
-            check_size(lines.len(), call.server.options.limits.answer_bytes)?;
+            call.turn.check_reply(lines.len())?;
             lines += &line(&entry, &activity);
         }
     }
@@ -92,9 +178,8 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
 
 /// The node has no tracking, and no buffers of a fixed size, so their fields are constant.
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
-    let ClientSession {
-        name, library, database, resp, grant, subscriptions: [channels, patterns, shard_channels], ..
-    } = &activity.session;
+    let ClientSession { name, library, database, resp, subscriptions: [channels, patterns, shard_channels], .. } =
+        &activity.session;
     let ClientBuffers { input, incomplete, running, queued, output, output_chunks } = activity.buffers;
     let input = input + incomplete;
     let ClientLibrary { name: library, version } = library.as_deref().cloned().unwrap_or_default();
@@ -118,7 +203,7 @@ fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &Clie
         multi = activity.queued.map_or(-1, |commands| commands as i64),
         total = input + running + queued + output,
         command = activity.command.unwrap_or("NULL"),
-        user = grant.as_ref().map_or("default", |grant| grant.name()),
+        user = user(&activity.session),
         resp = *resp as u8,
     )
 }

@@ -1,15 +1,15 @@
 //! Unions, intersections and differences of sorted sets.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::sets::SetOperation;
-use super::{elements, sorted_sets};
+use super::sorted_sets;
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, DistinctElements, ElementList};
 use crate::redis::error::{Result, SYNTAX, error};
 use crate::redis::numbers::double;
-use crate::redis::reply::{Reply, check_size};
+use crate::redis::reply::Reply;
 use crate::types::CollectionType::{self, Set, SortedSet};
 use crate::types::{Element, KeyspaceError, NameRange, Score};
 
@@ -97,7 +97,6 @@ impl<'a> Combination<'a> {
             self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
         for operand in walked {
             'members: for member in call.keys.elements(&operand.key, operand.kind, &NameRange::of(operand.kind))? {
-                call.check_duration()?;
                 let Element { name, value, .. } = member?;
                 let mut score = or_zero(operand.weighted(&value));
                 for other in others {
@@ -118,17 +117,18 @@ impl<'a> Combination<'a> {
     }
 
     /// Returns the result in the order of its scores, unless it is too large for a reply.
-    fn result(&self, call: &Call) -> Result<Vec<(Arc<[u8]>, f64)>> {
-        let (mut scores, mut bytes) = (BTreeMap::new(), 0);
+    fn result(&self, call: &Call) -> Result<ElementList> {
+        let as_score = |number| Score::new(number).unwrap_or(Score::ZERO);
+        let mut members = DistinctElements::new(Columns::NamesAndScores);
         self.walk(call, |name, score| {
-            check_size(bytes, call.server.options.limits.answer_bytes)?;
-            bytes += if scores.contains_key(&name) { 0 } else { elements::ELEMENT_BYTES + name.len() };
-            scores.entry(name).and_modify(|earlier| *earlier = (self.aggregate)(*earlier, score)).or_insert(score);
+            if let Some(index) = members.insert(call.turn, &name, &as_score(score).to_bytes())? {
+                let earlier = members.list.score(index).get();
+                members.list.set_score(index, as_score((self.aggregate)(earlier, score)));
+            }
             Ok(true)
         })?;
-        let mut members = Vec::from_iter(scores);
-        members.sort_by_key(|(_, score)| Score::new(*score));
-        Ok(members)
+        members.list.sort_by_score();
+        Ok(members.list)
     }
 }
 
@@ -144,10 +144,10 @@ pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) 
         })?;
         return Ok(found.cast_signed().into());
     }
-    let members = combination.result(call)?.into_iter();
-    let Some(key) = target else {
-        let pairs = members.map(|(name, score)| [name.into(), Reply::Double(score)]);
-        return Ok(elements::listed(pairs, combination.with_scores, call.session.resp));
-    };
-    sorted_sets::store(call, &key, members.map(|(name, score)| (name, Score::new(score).unwrap_or(Score::ZERO))))
+    let mut members = combination.result(call)?;
+    if let Some(key) = target {
+        return sorted_sets::store(call, &key, &members);
+    }
+    members.columns = Columns::of(SortedSet, combination.with_scores);
+    Ok(members.listed(call.session.resp))
 }

@@ -1,14 +1,20 @@
-//! `CONFIG`: the settings that libraries and monitors ask for, and the one that they may change.
+//! `CONFIG`: the settings that libraries and monitors ask for, and the two that they may change.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::server::subcommand_error;
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error, shown};
 use crate::redis::glob::Glob;
-use crate::redis::reply::Reply;
+use crate::redis::numbers::integer;
+use crate::redis::reply::{OK, Reply};
+use crate::redis::slow_log;
 use crate::security::auth::Scope;
 use crate::types::EventFlags;
 
 const EVENTS: &str = "notify-keyspace-events";
+const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 
 /// Those of a Redis that behaves like the node.
 const FIXED: [(&str, &str); 7] = [
@@ -31,8 +37,12 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
 }
 
 fn settings(call: &Call) -> impl Iterator<Item = (&'static str, String)> {
-    let others =
-        [("maxclients", call.server.max_connections.to_string()), (EVENTS, call.server.node.event_flags().to_string())];
+    let others = [
+        ("maxclients", call.server.max_connections.to_string()),
+        (EVENTS, call.server.node.event_flags().to_string()),
+        (SLOW_THRESHOLD, call.server.slow_log.threshold_micros.load(Relaxed).to_string()),
+        ("slowlog-max-len", slow_log::MAX_ENTRIES.to_string()),
+    ];
     FIXED.into_iter().map(|(name, value)| (name, value.to_owned())).chain(others)
 }
 
@@ -48,27 +58,48 @@ fn get(call: &Call) -> Reply {
     }))
 }
 
-/// Any reader may turn events on, because programs do that before they subscribe. Turning them off would harm other programs.
+fn failure(name: &[u8], why: &str) -> CommandError {
+    format!("CONFIG SET failed (possibly related to argument '{}') - {why}", shown(name)).into()
+}
+
 fn set(call: &mut Call) -> Result<Reply> {
-    let failure = |name: &[u8], why: &str| -> CommandError {
-        format!("CONFIG SET failed (possibly related to argument '{}') - {why}", shown(name)).into()
-    };
-    let mut letters = None;
+    let mut values = BTreeMap::new();
     for (name, value) in call.pairs().map_err(|_| SYNTAX)? {
         match settings(call).find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())) {
             None => Err(format!("Unknown option or number of arguments for CONFIG SET - '{}'", shown(name)))?,
-            Some((EVENTS, _)) if letters.is_some() => Err(failure(name, "duplicate parameter"))?,
-            Some((EVENTS, _)) => letters = Some(value),
+            Some((known, _)) if values.contains_key(known) => Err(failure(name, "duplicate parameter"))?,
+            Some((known @ (EVENTS | SLOW_THRESHOLD), _)) => values.insert(known, value),
             Some(_) => Err(failure(name, "can't set immutable config"))?,
-        }
+        };
     }
-    let flags = letters.and_then(EventFlags::parse).ok_or_else(|| {
-        failure(EVENTS.as_bytes(), &format!("Invalid event class character. Use '{}'.", EventFlags::VALID_LETTERS))
-    })?;
+    let flags = values.remove(EVENTS).map(parse_events).transpose()?;
+    let threshold = values.remove(SLOW_THRESHOLD).map(parse_threshold).transpose()?;
     // A refused transaction could not take the change back. Otherwise the command is a batch of its own.
     if call.transaction.is_some() {
         return Err(error("CONFIG SET is not allowed in a transaction"));
     }
+    if let Some(micros) = threshold {
+        call.require(Scope::Admin)?;
+        call.server.slow_log.threshold_micros.store(micros, Relaxed);
+    }
+    if let Some(flags) = flags {
+        set_events(call, flags)?;
+    }
+    Ok(OK)
+}
+
+fn parse_events(letters: &[u8]) -> Result<EventFlags> {
+    EventFlags::parse(letters).ok_or_else(|| {
+        failure(EVENTS.as_bytes(), &format!("Invalid event class character. Use '{}'.", EventFlags::VALID_LETTERS))
+    })
+}
+
+fn parse_threshold(micros: &[u8]) -> Result<i64> {
+    integer(micros).ok_or_else(|| failure(SLOW_THRESHOLD.as_bytes(), "argument couldn't be parsed into an integer"))
+}
+
+/// Any reader may turn events on, because programs do that before they subscribe. Turning them off would harm other programs.
+fn set_events(call: &Call, flags: EventFlags) -> Result<()> {
     let is_admin = call.has(Scope::Admin);
     if !is_admin {
         call.require(Scope::Read)?;
@@ -76,5 +107,5 @@ fn set(call: &mut Call) -> Result<Reply> {
     if !call.server.node.set_event_flags(flags, |old| is_admin || flags.includes(old)) {
         call.require(Scope::Admin)?;
     }
-    Ok(Reply::Status("OK"))
+    Ok(())
 }

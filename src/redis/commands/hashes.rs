@@ -4,20 +4,15 @@ use std::sync::Arc;
 
 use super::elements;
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, Grouping};
 use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
 use crate::redis::numbers::{FloatOperand, integer};
 use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::Hash;
-use crate::types::Element;
 
 fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
     let (key, name) = (call.key()?, call.bytes()?);
     Ok(call.keys.element(&key, Hash, name)?)
-}
-
-fn fields(call: &mut Call, with_values: bool) -> Result<impl Iterator<Item = Element>> {
-    let key = call.key()?;
-    Ok(elements::all(call, &key, Hash, with_values)?.into_iter())
 }
 
 pub(super) fn hget(call: &mut Call) -> Result<Reply> {
@@ -29,15 +24,15 @@ pub(super) fn hmget(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn hgetall(call: &mut Call) -> Result<Reply> {
-    Ok(Reply::map(fields(call, true)?.map(|field| (field.name, field.value))))
+    elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map)
 }
 
 pub(super) fn hkeys(call: &mut Call) -> Result<Reply> {
-    Ok(Reply::array(fields(call, false)?.map(|field| field.name)))
+    elements::all(call, Hash, Columns::Names, Grouping::Flat)
 }
 
 pub(super) fn hvals(call: &mut Call) -> Result<Reply> {
-    Ok(Reply::array(fields(call, true)?.map(|field| field.value)))
+    elements::all(call, Hash, Columns::Values, Grouping::Flat)
 }
 
 pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {

@@ -5,17 +5,14 @@ use std::borrow::Cow;
 use super::blocking::{self, take_first};
 use super::ordered::{self, RangeRemoval, Ranks, take_end};
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, Grouping};
 use crate::redis::error::{Result, SYNTAX, error, wrong_arity};
-use crate::redis::reply::{OK, Reply, check_size};
+use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::List;
 use crate::types::{Element, End, Span};
 
 const ZERO_RANK: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
                          or use negative to start from the end of the list";
-
-fn values(elements: Vec<Element>) -> Reply {
-    Reply::array(elements.into_iter().map(|element| element.value))
-}
 
 fn length(call: &Call, key: &str) -> Result<Reply> {
     Ok(call.keys.len(key, List)?.cast_signed().into())
@@ -39,7 +36,7 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     match if call.args.len() > 1 { Err(wrong_arity(call.name)) } else { call.pop_count() }? {
         None => Ok(call.keys.pop(&key, List, end)?.map(|element| element.value).into()),
         Some(_) if call.keys.collection(&key, List)?.is_none() => Ok(Reply::NullArray),
-        Some(count) => Ok(values(ordered::pop(call, &key, List, end, count)?)),
+        Some(count) => Ok(ordered::pop(call, &key, List, end, count)?.grouped(Grouping::Flat)),
     }
 }
 
@@ -64,7 +61,7 @@ pub(super) fn move_one(call: &mut Call, ends: Option<[End; 2]>, waits: bool) -> 
 }
 
 fn at(call: &Call, key: &str, index: i64) -> Result<Option<Element>> {
-    Ok(ordered::ranked(call, key, List, Ranks(index, index).within(call.keys.len(key, List)?))?.pop())
+    Ok(call.keys.ranked(key, List, Ranks(index, index).within(call.keys.len(key, List)?))?.1.next().transpose()?)
 }
 
 pub(super) fn lindex(call: &mut Call) -> Result<Reply> {
@@ -87,7 +84,8 @@ pub(super) fn lset(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn lrange(call: &mut Call) -> Result<Reply> {
     let (key, ranks) = (call.key()?, Ranks::take(call)?);
-    Ok(values(ordered::ranked(call, &key, List, ranks.within(call.keys.len(&key, List)?))?))
+    Ok(ordered::ranked(call, &key, List, ranks.within(call.keys.len(&key, List)?), Columns::Values)?
+        .grouped(Grouping::Flat))
 }
 
 pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
@@ -101,24 +99,11 @@ pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
     if call.keys.collection(&key, List)?.is_none() {
         return Ok(Reply::Integer(0));
     }
-    let Some((_, pivot)) = matches(call, &key, End::First, wanted, usize::MAX)?.next().transpose()? else {
+    let Some((_, pivot)) = call.keys.search(&key, End::First, wanted, u64::MAX).next().transpose()? else {
         return Ok(Reply::Integer(-1));
     };
     call.keys.insert(&key, &pivot, side, value)?;
     length(call, &key)
-}
-
-/// Iterates over the elements with a value among the `searched` at one end, each with its distance from that end.
-fn matches<'a>(
-    call: &'a Call,
-    key: &str,
-    from: End,
-    wanted: &'a [u8],
-    searched: usize,
-) -> Result<impl Iterator<Item = Result<(u64, Element)>> + 'a> {
-    let elements = (0..).zip(call.keys.span(key, &Span::all(List), from)?.take(searched));
-    let checked = elements.map(|(distance, element)| call.check_duration().and(Ok((distance, element?))));
-    Ok(checked.filter(move |found| found.as_ref().map_or(true, |(_, element)| *element.value == *wanted)))
 }
 
 pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
@@ -136,9 +121,9 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
     }
     let or_all = |count: u64| if count == 0 { usize::MAX } else { count as usize };
     let (from, length, mut indexes) = (end_of_sign(rank), call.keys.len(&key, List)?, Vec::new());
-    for (nth, found) in (1..).zip(matches(call, &key, from, wanted, or_all(searched))?) {
+    for (nth, found) in (1..).zip(call.keys.search(&key, from, wanted, or_all(searched) as u64)) {
         let (distance, _) = found?;
-        check_size(indexes.len() * size_of::<Reply>(), call.server.options.limits.answer_bytes)?;
+        call.turn.check_reply(indexes.len() * size_of::<Reply>())?;
         let index = if from == End::First { distance } else { length.saturating_sub(distance + 1) };
         indexes.extend((nth >= rank.unsigned_abs()).then_some(index.cast_signed()));
         if indexes.len() == count.map_or(1, or_all) {

@@ -10,6 +10,7 @@ mod elements;
 mod expiry;
 mod hashes;
 mod info;
+mod key_positions;
 mod keys;
 mod lists;
 mod ordered;
@@ -22,6 +23,7 @@ mod sentinel;
 mod server;
 mod session;
 mod sets;
+mod slowlog;
 mod sorted_sets;
 mod strings;
 mod table;
@@ -29,11 +31,13 @@ mod transactions;
 
 use std::sync::LazyLock;
 
+use self::key_positions::KeyPositions;
 use super::call::Call;
-use super::error::{Result, coded, shown, wrong_arity};
+use super::error::{CommandError, Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
 use crate::security::auth::Scope;
+use crate::types::KeyCause;
 pub(super) use blocking::BlockedPop;
 pub(super) use server::REDIS_VERSION;
 pub(super) use table::COMMANDS;
@@ -47,9 +51,12 @@ pub(super) struct CommandSpec {
     /// The number of words, the name included. If negative, the least number.
     arity: i64,
     pub(super) access: Access,
+    key_positions: KeyPositions,
     flags: &'static [Flag],
+    /// Names the keyspace notification, if the effect of the command does not tell it.
+    cause: Option<KeyCause>,
     handler: Handler,
-    /// The arguments, for people. `COMMAND` finds the positions of the keys here.
+    /// The arguments, for people.
     usage: &'static str,
     summary: &'static str,
 }
@@ -59,11 +66,10 @@ const fn command(
     name: &'static str,
     arity: i64,
     access: Access,
+    key_positions: KeyPositions,
     handler: Handler,
-    usage: &'static str,
-    summary: &'static str,
 ) -> CommandSpec {
-    CommandSpec { group, name, arity, access, flags: &[], handler, usage, summary }
+    CommandSpec { group, name, arity, access, key_positions, flags: &[], cause: None, handler, usage: "", summary: "" }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +152,14 @@ pub(super) enum Flag {
 }
 
 impl CommandSpec {
+    const fn help(self, usage: &'static str, summary: &'static str) -> Self {
+        Self { usage, summary, ..self }
+    }
+
+    const fn causing(self, cause: KeyCause) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
     const fn with(self, flags: &'static [Flag]) -> Self {
         Self { flags, ..self }
     }
@@ -159,28 +173,16 @@ impl CommandSpec {
         words as i64 == self.arity || (self.arity < 0 && words as i64 >= -self.arity)
     }
 
-    /// Returns the first and the last word that is a key, and the step between keys. -1 is the command's last word.
-    fn key_positions(&self) -> [i64; 3] {
-        match self.usage {
-            "key [key ...]" | "newkey key [key ...]" | "shardchannel [shardchannel ...]" | "[shardchannel ...]" => {
-                [1, -1, 1]
-            }
-            "key value [key value ...]" => [1, -1, 2],
-            "key [key ...] timeout" => [1, -2, 1],
-            usage if usage.starts_with("key newkey") || usage.starts_with("newkey key") => [1, 2, 1],
-            usage if ["key", "newkey", "shardchannel"].iter().any(|word| usage.starts_with(word)) => [1, 1, 1],
-            _ => [0, 0, 0],
-        }
+    /// Iterates over the keys among the arguments, which lack the command's name.
+    pub(super) fn keys<'a>(&self, args: Words<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let positions = if self.key_positions.has_keys() { self.key_positions } else { KeyPositions::NoKeys };
+        positions.select(args)
     }
 
-    /// Whether the client has the command's scopes, and may use the keys at its [positions](Self::key_positions).
+    /// Whether the client has the command's scopes, and may use its keys or shard channels.
     pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
-        let [first, last, step] = self.key_positions();
-        let last = if last < 0 { args.len() as i64 + 1 + last } else { last };
-        let is_key = |at: i64| first > 0 && (at - first) % step == 0 && at <= last;
-        let mut keys = (1..).zip(args).filter(|(at, _)| is_key(*at));
         self.access.scopes().iter().all(|scope| call.has(*scope))
-            && keys.all(|(_, key)| call.key_in(call.session.database, key).is_ok())
+            && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
     }
 
     pub(super) fn is_about_scripts(&self) -> bool {
@@ -228,8 +230,15 @@ impl CommandSpec {
             return Err(coded("NOAUTH", "Authentication required."));
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
-        call.check_duration()?;
-        (self.handler)(call)
+        call.keys.step(0)?;
+        call.keys.set_cause(self.cause);
+        let args = call.args.clone();
+        (self.handler)(call).map_err(|error| self.blame(error, args))
+    }
+
+    /// Names this command and its first key in a refusal by a limit.
+    pub(super) fn blame(&self, error: CommandError, args: Words) -> CommandError {
+        error.of_command(self.name, self.keys(args).next())
     }
 }
 
@@ -281,7 +290,7 @@ mod tests {
     #[test]
     fn names_of_any_length_are_found_in_any_case() {
         const fn named(name: &'static str) -> CommandSpec {
-            command(Group::Keys, name, 1, Access::Read, keys::exists, "", "")
+            command(Group::Keys, name, 1, Access::Read, KeyPositions::NoKeys, keys::exists)
         }
         static LONG: [CommandSpec; 3] = [named("z"), named("zremrangebyscore"), named("georadiusbymember_ro")];
         for table in [COMMANDS, &LONG] {

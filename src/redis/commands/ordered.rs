@@ -6,8 +6,8 @@ use std::sync::Arc;
 use itertools::Itertools;
 
 use super::blocking::{self, take_first};
-use super::elements::{self, ElementList};
 use crate::redis::call::{Call, Unfinished};
+use crate::redis::element_list::{Columns, ElementList, Grouping};
 use crate::redis::error::{Result, SYNTAX};
 use crate::redis::reply::Reply;
 use crate::types::key_name::name_of;
@@ -38,9 +38,15 @@ impl Ranks {
 }
 
 /// Returns the elements with these ranks, the first one first.
-pub(super) fn ranked(call: &Call, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Vec<Element>> {
+pub(super) fn ranked(
+    call: &Call,
+    key: &str,
+    kind: CollectionType,
+    ranks: Range<u64>,
+    columns: Columns,
+) -> Result<ElementList> {
     let (from, elements) = call.keys.ranked(key, kind, ranks)?;
-    let mut elements = ElementList::of(call, elements)?;
+    let mut elements = ElementList::of(call.turn, columns, elements)?;
     if from == End::Last {
         elements.reverse();
     }
@@ -50,7 +56,7 @@ pub(super) fn ranked(call: &Call, key: &str, kind: CollectionType, ranks: Range<
 /// Returns the span of the elements that have these ranks now.
 fn span_of(call: &Call, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<Span>> {
     let Some(last) = ranks.clone().next_back() else { return Ok(None) };
-    let at = |rank: u64| ranked(call, key, kind, rank..rank + 1).map(|mut found| found.pop());
+    let at = |rank: u64| call.keys.ranked(key, kind, rank..rank + 1)?.1.next().transpose();
     let first = at(ranks.start)?;
     let last = if last == ranks.start { first.clone() } else { at(last)? };
     Ok(first
@@ -67,13 +73,13 @@ pub(super) fn take_end(call: &mut Call, kind: CollectionType) -> Result<End> {
     }
 }
 
-pub(super) fn pop(call: &mut Call, key: &str, kind: CollectionType, end: End, count: u64) -> Result<Vec<Element>> {
-    let mut popped = ElementList::new(call);
+pub(super) fn pop(call: &mut Call, key: &str, kind: CollectionType, end: End, count: u64) -> Result<ElementList> {
+    let mut popped = ElementList::new(Columns::of(kind, true));
     for _ in 0..count {
         let Some(element) = call.keys.pop(key, kind, end)? else { break };
-        popped.push(element)?;
+        popped.push(call.turn, &element.name, &element.value)?;
     }
-    Ok(popped.elements)
+    Ok(popped)
 }
 
 /// `BLPOP`, `BRPOP`, `BZPOPMIN` and `BZPOPMAX`.
@@ -81,8 +87,8 @@ pub(super) fn pop_or_wait(call: &mut Call, kind: CollectionType, end: End) -> Re
     let keys = call.next_keys(call.args.len() as u64 - 1)?;
     let timeout = blocking::timeout(call.bytes()?)?;
     let reply = take_first(call, &keys, kind, Some(timeout), |call, key| {
-        let parts = pop(call, key, kind, end, 1)?.into_iter().flat_map(elements::pair);
-        let shown = parts.skip(usize::from(kind == CollectionType::List));
+        let popped = pop(call, key, kind, end, 1)?;
+        let shown = popped.rows().flatten().map(Reply::from);
         Ok(Reply::array([name_of(key)[..].into()].into_iter().chain(shown)))
     });
     Ok(reply?.unwrap_or(Reply::NullArray))
@@ -102,11 +108,8 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
         return Err(SYNTAX);
     }
     let reply = take_first(call, &keys, kind, timeout.map(blocking::timeout).transpose()?, |call, key| {
-        let shown = |element: Element| match kind {
-            CollectionType::List => element.value.into(),
-            _ => Reply::array(elements::pair(element)),
-        };
-        let popped = Reply::array(pop(call, key, kind, end, count)?.into_iter().map(shown));
+        let grouping = if kind == CollectionType::List { Grouping::Flat } else { Grouping::Nested };
+        let popped = pop(call, key, kind, end, count)?.grouped(grouping);
         Ok(Reply::array([name_of(key)[..].into(), popped]))
     });
     Ok(reply?.unwrap_or(Reply::NullArray))
@@ -118,7 +121,7 @@ pub(super) struct RangeRemoval<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
-    /// `None` takes every value.
+    /// The value to search a whole list for. `None` takes every value.
     pub(super) value: Option<&'a [u8]>,
     pub(super) cause: Option<Cause>,
 }
@@ -158,7 +161,12 @@ impl RangeRemoval<'_> {
     }
 
     fn of_spans(&self, call: &mut Call, key: &str, spans: Arc<[Span]>, earlier: u64) -> Result<u64> {
-        let walks = spans.iter().map(|span| call.keys.span(key, span, self.from));
+        let walks = spans.iter().map(|span| match self.value {
+            None => call.keys.span(key, span, self.from),
+            Some(value) => {
+                Ok(Box::new(call.keys.search(key, self.from, value, u64::MAX).map_ok(|(_, found)| found)) as _)
+            }
+        });
         let batch = self.next_batch(call, walks, self.most - earlier)?;
         self.remove(call, key, batch, spans, earlier)
     }
@@ -181,15 +189,11 @@ impl RangeRemoval<'_> {
         let (mut names, mut bytes, mut read_bytes) = (Vec::new(), 0, 0);
         let mut all_resets = 0;
         for element in walks.flatten_ok() {
-            call.check_duration()?;
             let Element { name, value, resets, .. } = element??;
-            if self.value.is_some_and(|wanted| *wanted != *value) {
-                continue;
-            }
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
             all_resets += resets;
-            let is_full =
-                bytes + read_bytes / READ_BYTES_PER_BYTE > call.keys.limits().op_bytes / 2 || all_resets > MAX_RESETS;
+            let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()
+                || all_resets > MAX_RESETS;
             if is_full && !names.is_empty() && call.transaction.is_none() {
                 return Ok(RemovalBatch { names, is_last: false });
             }

@@ -1,17 +1,18 @@
 //! Random elements. The store can't find the n-th element, so only choices from a small collection are uniform. In a larger
 //! one, a choice follows random branches of the names, and is likelier to end where few names share a prefix.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use itertools::Itertools;
 
-use super::elements::{self, ElementList, SMALL_COLLECTION};
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, DistinctElements, ElementList};
 use crate::redis::error::{Result, SYNTAX, within};
 use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Element, Name, NameRange};
+use crate::types::{CollectionType, Name, NameRange};
 
+/// A choice from so many elements is uniform.
+const SMALL_COLLECTION: usize = 128;
 /// A choice ends among so many elements.
 const LEAF_ELEMENTS: usize = 16;
 /// More elements than this are taken in runs of neighbours.
@@ -26,67 +27,75 @@ pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Resu
         Some(word) if word == option && call.args.len() == 0 => true,
         Some(_) => return Err(SYNTAX),
     };
-    let mut chosen = sample(call, &key, kind, count.unwrap_or(1))?;
-    Ok(match count {
-        None => chosen.pop().map(|element| element.name).into(),
-        Some(_) => elements::listed(chosen.into_iter().map(elements::pair), with_values, call.session.resp),
-    })
+    let chosen = sample(call, &key, kind, count.unwrap_or(1), Columns::of(kind, with_values))?;
+    Ok(if count.is_some() { chosen.listed(call.session.resp) } else { chosen.names().next().into() })
 }
 
-/// Returns `count` different elements, or all if there are fewer. A negative count allows repeats.
-pub(super) fn sample(call: &Call, key: &str, kind: CollectionType, count: i64) -> Result<Vec<Element>> {
+/// Returns `count` different elements, or all in the order of Redis. A negative count allows repeats.
+pub(super) fn sample(
+    call: &Call,
+    key: &str,
+    kind: CollectionType,
+    count: i64,
+    columns: Columns,
+) -> Result<ElementList> {
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     if count < 0 && call.keys.collection(key, kind)?.is_some() {
         within(wanted, call.server.options.limits.entries, "random elements", "CAUSEWAY_MAX_ENTRIES")?;
     }
-    let mut list = ElementList::new(call);
-    if call.keys.is_at_most(key, kind, SMALL_COLLECTION.max(wanted.saturating_mul(4)))? {
-        take_uniform(call, key, kind, count, &mut list)?;
-    } else {
-        take_runs(call, key, kind, wanted, &mut list)?;
+    if count > 0 && call.keys.is_at_most(key, kind, wanted)? {
+        let mut all = ElementList::of(call.turn, columns, call.keys.elements_in_redis_order(key, kind)?)?;
+        if kind == CollectionType::SortedSet {
+            all.reverse();
+        }
+        return Ok(all);
     }
-    fastrand::shuffle(&mut list.elements);
-    Ok(list.elements)
+    let mut list = if call.keys.is_at_most(key, kind, SMALL_COLLECTION.max(wanted.saturating_mul(4)))? {
+        take_uniform(call, key, kind, count, columns)?
+    } else {
+        take_runs(call, key, kind, wanted, columns)?
+    };
+    list.shuffle();
+    Ok(list)
 }
 
-fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, list: &mut ElementList) -> Result<()> {
+fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, columns: Columns) -> Result<ElementList> {
     let (length, wanted) = (call.keys.len(key, kind)?, count.unsigned_abs());
     let repeated = 0..if count < 0 && length > 0 { wanted } else { 0 };
     let mut repeated: Vec<_> = repeated.map(|_| fastrand::u64(..length)).collect();
     repeated.sort_unstable();
     let mut repeated = repeated.into_iter().peekable();
+    let mut list = ElementList::new(columns);
     for (index, element) in (0..length).zip(call.keys.elements(key, kind, &NameRange::of(kind))?) {
         let element = element?;
-        if count >= 0 && fastrand::u64(index..length) - index < wanted - list.elements.len() as u64 {
-            list.push(element.clone())?;
+        if count >= 0 && fastrand::u64(index..length) - index < wanted - list.len() as u64 {
+            list.push(call.turn, &element.name, &element.value)?;
         }
         while repeated.next_if_eq(&index).is_some() {
-            list.push(element.clone())?;
+            list.push(call.turn, &element.name, &element.value)?;
         }
     }
-    Ok(())
+    Ok(list)
 }
 
 /// The collection has more than `wanted` elements, so each run adds some.
-fn take_runs(call: &Call, key: &str, kind: CollectionType, wanted: usize, list: &mut ElementList) -> Result<()> {
-    let (mut taken, all) = (BTreeSet::new(), NameRange::of(kind));
-    while taken.len() < wanted
+fn take_runs(call: &Call, key: &str, kind: CollectionType, wanted: usize, columns: Columns) -> Result<ElementList> {
+    let (mut taken, all) = (DistinctElements::new(columns), NameRange::of(kind));
+    while taken.list.len() < wanted
         && let Some(start) = choose(call, key, kind)?
     {
         let from = NameRange { start: Bound::Included(start), ..all.clone() };
         let around = [from, all.clone()].into_iter().map(|range| call.keys.elements(key, kind, &range));
-        let goal = wanted.min(taken.len() + wanted.div_ceil(MAX_CHOICES));
+        let goal = wanted.min(taken.list.len() + wanted.div_ceil(MAX_CHOICES));
         for element in around.flatten_ok() {
             let element = element??;
-            if taken.insert(element.address.clone()) {
-                list.push(element)?;
-            }
-            if taken.len() == goal {
+            taken.insert(call.turn, &element.name, &element.value)?;
+            if taken.list.len() == goal {
                 break;
             }
         }
     }
-    Ok(())
+    Ok(taken.list)
 }
 
 /// Returns the address of a random element.

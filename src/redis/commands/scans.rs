@@ -1,13 +1,17 @@
 //! Commands that walk over many keys. A pattern that begins with plain text reads only the keys with that prefix.
 
-use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
+
+use itertools::Itertools;
 
 use super::keys::type_name;
 use crate::redis::call::{Call, Unfinished};
+use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::glob::Glob;
-use crate::redis::reply::{OK, Reply, check_size};
+use crate::redis::reply::{OK, Reply};
+use crate::redis::turn::KEY_OVERHEAD_BYTES;
 use crate::storage::{Snapshot, StoredKeys};
 use crate::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
 use crate::types::{DataType, Key, Keyspace, Outline, Siblings};
@@ -30,8 +34,8 @@ struct KeyWalk<'a> {
     stored: StoredKeys<'a>,
     /// The next of the stored keys, if it was read already.
     ahead: Option<(Key, Siblings)>,
-    /// The remaining keys that may differ from the snapshot.
-    changed: BTreeSet<Key>,
+    /// The next key that may differ from the snapshot.
+    changed: Option<Key>,
     /// The bytes of the values that came with their keys.
     read_bytes: usize,
 }
@@ -40,11 +44,18 @@ impl<'a> KeyWalk<'a> {
     fn new(call: &Call<'a, '_>, database: Option<usize>, pattern: Glob, after: Option<&str>) -> Result<Self> {
         let prefix = stored_prefix(database.unwrap_or(0), &pattern.prefix());
         call.check_covered(&prefix, "all keys with the prefix")?;
-        let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
-        let changed = changed.filter(|key| key.starts_with(&prefix) && Some(&key[..]) > after && is_in(database, key));
-        let (snapshot, changed) = (&*call.reader.snapshot, changed.cloned().collect());
+        let snapshot = &*call.reader.snapshot;
         let stored = snapshot.walk(&prefix, after);
-        Ok(Self { snapshot, prefix, database, stored, ahead: None, changed, read_bytes: 0 })
+        let mut walk = Self { snapshot, prefix, database, stored, ahead: None, changed: None, read_bytes: 0 };
+        walk.find_changed(call, after);
+        Ok(walk)
+    }
+
+    fn find_changed(&mut self, call: &Call, after: Option<&str>) {
+        let prefix = &self.prefix[..];
+        let from = after.filter(|after| *after >= prefix).map_or(Bound::Included(prefix), Bound::Excluded);
+        let mut changed = changed_keys(call, from).take_while(|key| key.starts_with(prefix));
+        self.changed = changed.find(|key| is_in(self.database, key)).cloned();
     }
 
     fn of_session(call: &Call<'a, '_>, pattern: Glob) -> Result<Self> {
@@ -53,12 +64,10 @@ impl<'a> KeyWalk<'a> {
 
     /// Returns the next key, and its outline if it is live.
     fn next(&mut self, call: &Call) -> Result<Option<(Key, Option<Outline>)>> {
-        call.check_duration()?;
-        self.read_ahead()?;
-        let is_next = |changed: &Key| self.ahead.as_ref().is_none_or(|(stored, _)| changed <= stored);
-        if self.changed.first().is_some_and(is_next)
-            && let Some(key) = self.changed.pop_first()
-        {
+        self.read_ahead(call)?;
+        let is_next = |changed: &mut Key| self.ahead.as_ref().is_none_or(|(stored, _)| *changed <= *stored);
+        if let Some(key) = self.changed.take_if(is_next) {
+            self.find_changed(call, Some(&key));
             self.ahead.take_if(|(stored, _)| *stored == key);
             return Ok(Some((key.clone(), call.keys.outline(&key)?)));
         }
@@ -67,10 +76,11 @@ impl<'a> KeyWalk<'a> {
         Ok(Some((key, outline)))
     }
 
-    fn read_ahead(&mut self) -> Result<()> {
+    fn read_ahead(&mut self, call: &Call) -> Result<()> {
         while self.ahead.is_none()
             && let Some((key, siblings)) = self.stored.next().transpose()?
         {
+            call.keys.step(siblings.size())?;
             if is_in(self.database, &key) {
                 self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
                 self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.deletable().next().is_some());
@@ -91,6 +101,11 @@ impl<'a> KeyWalk<'a> {
         }
         Ok(None)
     }
+}
+
+/// Iterates over the keys that may differ from the snapshot, in order.
+fn changed_keys<'a>(call: &'a Call, from: Bound<&'a str>) -> impl Iterator<Item = &'a Key> {
+    call.reader.staged_keys(from).merge(call.keys.changed_keys(from)).dedup()
 }
 
 fn is_in(database: Option<usize>, key: &str) -> bool {
@@ -131,34 +146,34 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
     let find = || call.server.cursors.find(cursor).and_then(|key| std::str::from_utf8(&key).ok().map(Key::from));
     let mut last = if cursor == 0 { None } else { Some(find().ok_or(UNKNOWN_CURSOR)?) };
     let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.as_deref())?;
-    let (limits, mut names, mut visited, mut bytes) = (call.server.options.limits, Vec::new(), 0, 0);
+    let (limits, mut names, mut visited, mut bytes) =
+        (call.server.options.limits, ElementList::new(Columns::Names), 0, 0);
     let cursor = loop {
         let Some((key, item)) = walk.next(call)? else { break 0 };
-        let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.answer_bytes / 2;
+        let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.part_bytes();
         if let Some(last) = last.filter(|_| is_full) {
             break call.server.cursors.remember(last.into());
         }
         let has_type = |item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(item));
         if item.is_some_and(has_type) && options.pattern.matches(&name_of(&key)) {
-            names.push(name_of(&key)[..].into());
+            names.push(call.turn, &name_of(&key), b"")?;
         }
-        let (weight, length) = if item.is_some() { (EXPIRED_PER_KEY, key.len()) } else { (1, 0) };
+        let (weight, length) = if item.is_some() { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) } else { (1, 0) };
         (visited, bytes, last) = (visited + weight, bytes + length, Some(key));
     };
-    Ok(Reply::array([cursor.to_string()[..].into(), Reply::Array(names)]))
+    Ok(Reply::array([cursor.to_string()[..].into(), names.grouped(Grouping::Flat)]))
 }
 
 pub(super) fn keys(call: &mut Call) -> Result<Reply> {
     let pattern = Glob::new(call.bytes()?)?;
-    let (mut walk, mut names, mut bytes) = (KeyWalk::of_session(call, pattern)?, Vec::new(), 0);
+    let mut walk = KeyWalk::of_session(call, pattern)?;
+    let mut names = ElementList::new(Columns::Names);
     while let Some(key) = walk.next_live(call)? {
         if pattern.matches(&name_of(&key)) {
-            check_size(bytes, call.server.options.limits.answer_bytes)?;
-            bytes += name_of(&key).len() + "$1\r\n\r\n".len();
-            names.push(name_of(&key)[..].into());
+            names.push(call.turn, &name_of(&key), b"")?;
         }
     }
-    Ok(Reply::Array(names))
+    Ok(names.grouped(Grouping::Flat))
 }
 
 pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
@@ -167,9 +182,8 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
     let counted = call.reader.counted.clone().map_or_else(|| call.server.node.count_keys(now).map(Arc::new), Ok)?;
     // In a transaction, the counted state may already have some of the staged writes.
     let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
-    let changed = call.reader.staged_keys().chain(call.keys.changed_keys());
     let mut count = counted.databases[database].keys.cast_signed();
-    for key in changed.filter(|key| database_of(key) == database).collect::<BTreeSet<_>>() {
+    for key in changed_keys(call, Bound::Unbounded).filter(|key| database_of(key) == database) {
         count += i64::from(call.keys.outline(key)?.is_some()) - i64::from(before.outline(key)?.is_some());
     }
     Ok(Reply::Integer(count))
@@ -190,13 +204,16 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     }
     let after = if let Some(Unfinished::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
+    let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
         if item.is_some_and(|item| !matches!(item.data_type, DataType::Collection(_))) {
             call.keys.delete_stored(&key)?;
         } else {
             call.keys.delete(&key)?;
         }
-        if call.transaction.is_none() && (call.keys.is_full() || walk.read_bytes > MAX_READ_BYTES) {
+        op_bytes += KEY_OVERHEAD_BYTES + key.len();
+        let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
+        if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
             call.session.unfinished = Some(Unfinished::Flush(key));
             break;
         }

@@ -13,10 +13,7 @@ const NO_DEBUGGER: CommandError =
 
 pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     require_keys(call)?;
-    // `redis-cli --ldb` ignores the error of `SCRIPT DEBUG`, and its user expects that nothing is written.
-    if call.session.wants_debugger {
-        return Err(NO_DEBUGGER);
-    }
+    check_no_debugger(call)?;
     let (source, keys) = (call.bytes()?, key_count(call)?);
     let script = scripts::load(call, source)?;
     scripts::run(call, &script, keys, is_read_only)
@@ -24,6 +21,7 @@ pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
 
 pub(super) fn evalsha(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     require_keys(call)?;
+    check_no_debugger(call)?;
     let (sha, keys) = (call.bytes()?, key_count(call)?);
     let script = call.server.scripts.cache.find(sha).ok_or(NO_SCRIPT)?;
     scripts::run(call, &script, keys, is_read_only)
@@ -33,7 +31,10 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
     require_keys(call)?;
     let (cache, subcommand) = (&call.server.scripts.cache, call.bytes()?);
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
-        (b"load", 1) => call.bytes().and_then(|source| scripts::load(call, source)).map(|script| script.sha[..].into()),
+        (b"load", 1) => {
+            let source = call.bytes()?;
+            Ok(scripts::load_and_pin(call, source)?.sha[..].into())
+        }
         (b"exists", 1..) => {
             call.check_key_count(call.args.len())?;
             Ok(Reply::array(call.args.clone().map(|sha| cache.find(sha).is_some())))
@@ -50,7 +51,7 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
         }
         (b"debug", 1) => {
             call.session.wants_debugger = call.option().as_deref() != Some("no");
-            if call.session.wants_debugger { Err(NO_DEBUGGER) } else { Ok(OK) }
+            check_no_debugger(call).map(|()| OK)
         }
         (b"kill", 0) => Err(coded("NOTBUSY", "No scripts in execution right now.")),
         _ => Err(subcommand_error(call, subcommand)),
@@ -60,6 +61,11 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
 /// A token that can neither read nor write has no use for scripts.
 fn require_keys(call: &Call) -> Result<()> {
     if call.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
+}
+
+/// `redis-cli --ldb` ignores the error of `SCRIPT DEBUG`, and its user expects that nothing is written.
+fn check_no_debugger(call: &Call) -> Result<()> {
+    if call.session.wants_debugger { Err(NO_DEBUGGER) } else { Ok(()) }
 }
 
 fn key_count(call: &mut Call) -> Result<usize> {

@@ -4,7 +4,7 @@
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::redis::reply::{Reply, check_size};
+use crate::redis::reply::Reply;
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
 pub(in crate::redis) const REDIS_VERSION: &str = "7.0.0";
@@ -36,7 +36,10 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
     /// The most memory that the description of a command takes.
     const DESCRIPTION_BYTES: usize = 4 << 10;
     let subcommand = call.args.next().unwrap_or(b"info");
-    check_size(call.args.len() * DESCRIPTION_BYTES, call.server.options.limits.answer_bytes)?;
+    if subcommand.eq_ignore_ascii_case(b"getkeys") && call.args.len() >= 2 {
+        return getkeys(call);
+    }
+    call.turn.check_reply(call.args.len() * DESCRIPTION_BYTES)?;
     let named: Vec<_> = match call.args.len() {
         0 => COMMANDS.iter().map(Some).collect(),
         _ => call.args.clone().map(find).collect(),
@@ -50,6 +53,22 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
     }
 }
 
+fn getkeys(call: &mut Call) -> Result<Reply> {
+    let spec = find(call.bytes()?).ok_or(error("Invalid command specified"))?;
+    if !spec.key_positions.has_keys() {
+        return Err(error("The command has no key arguments"));
+    }
+    if !spec.takes(1 + call.args.len()) {
+        return Err(error("Invalid number of arguments specified for command"));
+    }
+    let count = spec.keys(call.args.clone()).count();
+    if count == 0 && !spec.is_about_scripts() {
+        return Err(error("Invalid arguments specified for command"));
+    }
+    call.check_key_count(count)?;
+    Ok(Reply::array(spec.keys(call.args.clone())))
+}
+
 fn describe(spec: &CommandSpec) -> Reply {
     let flag = match spec.access {
         Access::Open => Some("no_auth"),
@@ -59,11 +78,11 @@ fn describe(spec: &CommandSpec) -> Reply {
         Access::Write | Access::Update => Some("write"),
     };
     let no_script = (!spec.is_for_scripts()).then_some("noscript");
-    let flags = [flag, no_script, spec.usage.contains("numkeys").then_some("movablekeys")].into_iter().flatten();
+    let flags = [flag, no_script, spec.key_positions.count_index().and(Some("movablekeys"))].into_iter().flatten();
     let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [(); 4].map(|()| Reply::Set(Vec::new()));
-    Reply::array(head.into_iter().chain(spec.key_positions().map(Reply::from)).chain(details))
+    Reply::array(head.into_iter().chain(spec.key_positions.fixed().map(Reply::from)).chain(details))
 }
 
 /// `redis-cli` shows this as help and hints.

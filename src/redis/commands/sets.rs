@@ -1,11 +1,11 @@
 //! Sets.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
-use super::elements::{self, ElementList};
+use super::elements;
 use super::random;
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, DistinctElements, ElementList, Grouping};
 use crate::redis::error::{Result, SYNTAX, error};
 use crate::redis::reply::Reply;
 use crate::types::CollectionType::Set;
@@ -16,10 +16,6 @@ pub(super) enum SetOperation {
     Intersection,
     Union,
     Difference,
-}
-
-fn members(elements: Vec<Element>) -> Vec<Reply> {
-    elements.into_iter().map(|member| member.name.into()).collect()
 }
 
 pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
@@ -35,8 +31,7 @@ pub(super) fn smismember(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn smembers(call: &mut Call) -> Result<Reply> {
-    let key = call.key()?;
-    Ok(Reply::Set(members(elements::all(call, &key, Set, false)?)))
+    elements::all(call, Set, Columns::Names, Grouping::Set)
 }
 
 pub(super) fn smove(call: &mut Call) -> Result<Reply> {
@@ -58,10 +53,10 @@ pub(super) fn smove(call: &mut Call) -> Result<Reply> {
 pub(super) fn srandmember(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     match call.args.len() {
-        0 => Ok(members(random::sample(call, &key, Set, 1)?).pop().into()),
+        0 => Ok(random::sample(call, &key, Set, 1, Columns::Names)?.names().next().into()),
         1 => {
             let count = call.integer_between(-i64::MAX, i64::MAX)?;
-            Ok(Reply::Array(members(random::sample(call, &key, Set, count)?)))
+            Ok(random::sample(call, &key, Set, count, Columns::Names)?.grouped(Grouping::Flat))
         }
         _ => Err(SYNTAX),
     }
@@ -70,11 +65,11 @@ pub(super) fn srandmember(call: &mut Call) -> Result<Reply> {
 pub(super) fn spop(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
-    let popped = random::sample(call, &key, Set, count.unwrap_or(1).cast_signed())?;
-    for member in &popped {
-        call.keys.remove_element(&key, Set, &member.name)?;
+    let popped = random::sample(call, &key, Set, count.unwrap_or(1).cast_signed(), Columns::Names)?;
+    for member in popped.names() {
+        call.keys.remove_element(&key, Set, member)?;
     }
-    Ok(if count.is_some() { Reply::Set(members(popped)) } else { members(popped).pop().into() })
+    Ok(if count.is_some() { popped.grouped(Grouping::Set) } else { popped.names().next().into() })
 }
 
 /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union may come twice.
@@ -94,7 +89,6 @@ fn combine(
     let others = (0..keys.len()).filter(|index| !walked.contains(index));
     for key in &keys[walked.clone()] {
         'members: for member in call.keys.elements(key, Set, &NameRange::of(Set))? {
-            call.check_duration()?;
             let member = member?;
             for other in others.clone() {
                 if call.keys.element(&keys[other], Set, &member.name)?.is_some()
@@ -112,24 +106,25 @@ fn combine(
 }
 
 /// Takes the remaining arguments as the keys of an operation, and returns its result.
-fn result(call: &mut Call, operation: SetOperation) -> Result<Vec<Element>> {
-    let (keys, mut list, mut taken) = (call.all_keys()?, ElementList::new(call), BTreeSet::new());
-    combine(call, operation, &keys, |member| {
-        let is_new = operation != SetOperation::Union || taken.insert(member.address.clone());
-        if is_new { list.push(member).map(|()| true) } else { Ok(true) }
-    })?;
-    Ok(list.elements)
+fn result(call: &mut Call, operation: SetOperation) -> Result<ElementList> {
+    let keys = call.all_keys()?;
+    let mut members = DistinctElements::new(Columns::Names);
+    combine(call, operation, &keys, |member| members.insert(call.turn, &member.name, b"").map(|_| true))?;
+    Ok(members.list)
 }
 
 pub(super) fn read_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
-    Ok(Reply::Set(members(result(call, operation)?)))
+    let mut members = result(call, operation)?;
+    members.sort_numbers();
+    Ok(members.grouped(Grouping::Set))
 }
 
 pub(super) fn store_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
     let (key, members) = (call.key()?, result(call, operation)?);
+    call.keys.check_room_for(members.len())?;
     call.keys.delete(&key)?;
-    for member in &members {
-        call.keys.put_element(&key, Set, &member.name, b"")?;
+    for member in members.names() {
+        call.keys.put_element(&key, Set, member, b"")?;
     }
     Ok(members.len().into())
 }

@@ -1,17 +1,17 @@
 //! Sorted sets. Their unions, intersections and differences are in [`combinations`](super::combinations).
 
 use std::ops::Bound;
-use std::sync::Arc;
 
-use super::elements::{self, ElementList};
+use super::elements;
 use super::ordered::{self, RangeRemoval, Ranks};
 use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, ElementList, Grouping};
 use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::redis::numbers::{double, integer, lenient_double};
-use crate::redis::reply::{Reply, Resp};
+use crate::redis::reply::Reply;
 use crate::security::auth::Scope;
 use crate::types::CollectionType::SortedSet;
-use crate::types::{Element, End, Score, Span};
+use crate::types::{End, Score, Span};
 
 #[derive(Default)]
 struct AddFlags {
@@ -112,11 +112,7 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
     call.keys.collection(&key, SortedSet)?;
     let popped = ordered::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
-    Ok(elements::listed(
-        popped.into_iter().map(elements::pair),
-        true,
-        if count.is_some() { call.session.resp } else { Resp::Two },
-    ))
+    Ok(if count.is_some() { popped.listed(call.session.resp) } else { popped.grouped(Grouping::Flat) })
 }
 
 /// What the bounds of a range are.
@@ -154,13 +150,7 @@ fn span(by: RangeBy, min: &[u8], max: &[u8]) -> Result<Span> {
 /// `ZCOUNT` and `ZLEXCOUNT`.
 pub(super) fn count(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let (key, span) = (call.key()?, span(by, call.bytes()?, call.bytes()?)?);
-    if span.is_all() {
-        return Ok(call.keys.len(&key, SortedSet)?.cast_signed().into());
-    }
-    let mut members = call.keys.span(&key, &span, End::First)?;
-    members
-        .try_fold(0, |count, member| member.map_err(Into::into).and(call.check_duration()).map(|()| count + 1))
-        .map(Reply::Integer)
+    Ok(call.keys.count(&key, &span)?.cast_signed().into())
 }
 
 /// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`.
@@ -176,9 +166,9 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     Ok(removed?.cast_signed().into())
 }
 
-/// Takes the key, the bounds and the options of a range. Returns its members, and whether their scores are wanted. `fixed` has
+/// Takes the key, the bounds and the options of a range. Returns its members. `fixed` has
 /// the options that are part of the command's name.
-fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<(Vec<Element>, bool)> {
+fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<ElementList> {
     let (key, start, stop) = (call.key()?, call.bytes()?, call.bytes()?);
     let ((mut by, mut from), mut with_scores, mut offset, mut limit) = (fixed.unzip(), false, 0, -1);
     while let Some(option) = call.option() {
@@ -192,6 +182,7 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
         }
     }
     let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(End::First));
+    let columns = Columns::of(SortedSet, with_scores || stores);
     let members = match by {
         RangeBy::Rank if limit != -1 => {
             return Err(error("syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"));
@@ -201,51 +192,45 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
         }
         RangeBy::Rank => {
             let (start, stop) = integer(start).zip(integer(stop)).ok_or(NOT_AN_INTEGER)?;
-            by_rank(call, &key, Ranks(start, stop), from)?
+            by_rank(call, &key, Ranks(start, stop), from, columns)?
         }
         _ => {
             let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
-            let mut members = call.keys.span(&key, &span, from)?;
-            members.by_ref().take(usize::try_from(offset).unwrap_or(0)).try_for_each(|it| it.map(drop))?;
+            let members = call.keys.span_after(&key, &span, from, u64::try_from(offset).unwrap_or(0))?;
             let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
-            ElementList::of(call, members.take(limit))?
+            ElementList::of(call.turn, columns, members.take(limit))?
         }
     };
-    Ok((members, with_scores))
+    Ok(members)
 }
 
-fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End) -> Result<Vec<Element>> {
+fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End, columns: Columns) -> Result<ElementList> {
     let length = call.keys.len(key, SortedSet)?;
     let ranks = ranks.within(length);
     if from == End::First {
-        return ordered::ranked(call, key, SortedSet, ranks);
+        return ordered::ranked(call, key, SortedSet, ranks, columns);
     }
-    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start)?;
+    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start, columns)?;
     members.reverse();
     Ok(members)
 }
 
 /// `ZRANGE` and its older forms.
 pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Reply> {
-    let (members, with_scores) = take_range(call, fixed, false)?;
-    Ok(elements::listed(members.into_iter().map(elements::pair), with_scores, call.session.resp))
+    Ok(take_range(call, fixed, false)?.listed(call.session.resp))
 }
 
 pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
-    let (key, (members, _)) = (call.key()?, take_range(call, None, true)?);
-    store(call, &key, members.iter().map(|member| (member.name.clone(), member.score())))
+    let (key, members) = (call.key()?, take_range(call, None, true)?);
+    store(call, &key, &members)
 }
 
 /// Replaces the value of a key with these members.
-pub(super) fn store(
-    call: &mut Call,
-    key: &str,
-    members: impl ExactSizeIterator<Item = (Arc<[u8]>, Score)>,
-) -> Result<Reply> {
-    let count = members.len();
+pub(super) fn store(call: &mut Call, key: &str, members: &ElementList) -> Result<Reply> {
+    call.keys.check_room_for(members.len())?;
     call.keys.delete(key)?;
-    for (name, score) in members {
-        call.keys.put_score(key, &name, score)?;
+    for (index, name) in members.names().enumerate() {
+        call.keys.put_score(key, name, members.score(index))?;
     }
-    Ok(count.into())
+    Ok(members.len().into())
 }

@@ -3,7 +3,7 @@
 use super::expiry::{TimeForm, ttl_until};
 use crate::redis::call::Call;
 use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::reply::{OK, Reply, check_size};
+use crate::redis::reply::{OK, Reply};
 use crate::security::auth::Scope;
 use crate::types::{ExpiryChange, Item, Limit, Ttl};
 
@@ -128,7 +128,7 @@ pub(super) fn getex(call: &mut Call) -> Result<Reply> {
 pub(super) fn mget(call: &mut Call) -> Result<Reply> {
     let (mut values, mut bytes) = (Vec::new(), 0);
     for key in call.all_keys()? {
-        check_size(bytes, call.server.options.limits.answer_bytes)?;
+        call.turn.check_reply(bytes)?;
         let item = call.keys.get(&key)?.filter(Item::is_string);
         bytes += item.as_ref().map_or(0, |item| item.value.size());
         values.push(value_of(item));

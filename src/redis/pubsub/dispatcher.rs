@@ -1,7 +1,7 @@
 //! The thread that puts messages into mailboxes, and changes the registry.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
@@ -146,7 +146,7 @@ impl Dispatcher {
     }
 
     fn change_registry<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
-        let mut registry = self.shared.registry.write().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.shared.registry.write();
         let result = change(&mut registry);
         self.shared.has_subscribers.store(registry.mailboxes().len() > 0, Ordering::Release);
         self.shared.has_event_subscribers.store(registry.event_names > 0, Ordering::Release);

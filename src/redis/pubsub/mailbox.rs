@@ -1,8 +1,9 @@
 //! The messages that a subscriber has not been sent yet. All mailboxes share one copy of each.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::registry::{Name, Topic};
@@ -51,12 +52,8 @@ impl Mailbox {
         Arc::new(Self { id, changed: Notify::new(), content: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, MailboxContent> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn push(&self, delivery: Delivery) {
-        let mut content = self.lock();
+        let mut content = self.content.lock();
         if content.is_closed {
             return;
         }
@@ -68,13 +65,13 @@ impl Mailbox {
     }
 
     pub(super) fn close(&self) {
-        *self.lock() = MailboxContent { is_closed: true, ..MailboxContent::default() };
+        *self.content.lock() = MailboxContent { is_closed: true, ..MailboxContent::default() };
         self.changed.notify_one();
     }
 
     /// Returns the numbers of the first and the last run, unless the mailbox is empty.
     pub(super) fn numbers(&self) -> Result<Option<(u64, u64)>, MailboxClosed> {
-        let content = self.lock();
+        let content = self.content.lock();
         let ends = content.deliveries.front().zip(content.deliveries.back());
         if content.is_closed {
             Err(MailboxClosed)
@@ -85,7 +82,7 @@ impl Mailbox {
 
     /// Takes the next few KiB of the runs up to a number, encoded. They may end in the middle of a message.
     pub(super) fn take(&self, through: u64, resp: Resp) -> Vec<u8> {
-        let (mut guard, mut output) = (self.lock(), ReplyBuffer::new(usize::MAX));
+        let (mut guard, mut output) = (self.content.lock(), ReplyBuffer::new());
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
         let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
         while has_room(&output)
@@ -120,7 +117,7 @@ impl Mailbox {
 impl Delivery {
     /// Returns the bytes before each payload.
     fn head(&self, resp: Resp) -> Vec<u8> {
-        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new(usize::MAX));
+        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new());
         let topic = if self.pattern.is_some() { Topic::Pattern } else { Topic::of(first) };
         head.begin_push(3 + usize::from(self.pattern.is_some()), resp);
         head.string(b'$', [b"message".as_slice(), b"pmessage", b"smessage"][topic as usize]);

@@ -16,9 +16,10 @@ mod registry;
 mod subscriber;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
 
@@ -52,7 +53,7 @@ struct BrokerState {
 
 impl BrokerState {
     fn registry(&self) -> RwLockReadGuard<'_, Registry> {
-        self.registry.read().unwrap_or_else(PoisonError::into_inner)
+        self.registry.read()
     }
 }
 

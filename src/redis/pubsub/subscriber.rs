@@ -34,19 +34,19 @@ impl<'a> Subscriber<'a> {
     /// before it, and returns its replies.
     pub(in crate::redis) async fn change(
         &self,
-        Invocation { spec, raw }: &Invocation,
+        command @ Invocation { spec, raw }: &Invocation,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
         session: &mut ClientSession,
     ) -> io::Result<ReplyBuffer> {
         let ((topic, subscribes), (reply, outcome)) = (change_of(spec.name), oneshot::channel());
         let (mailbox, names) = (self.mailbox.clone(), raw.words().skip(1).map(Into::into).collect());
         self.server.broker.send(Job::Change(SubscriptionChange { mailbox, topic, subscribes, names }, reply));
-        let mut replies = ReplyBuffer::new(usize::MAX);
+        let mut replies = ReplyBuffer::new();
         let ChangeOutcome { steps, last_run } = match outcome.await.map_err(io::Error::other)? {
             Ok(outcome) => outcome,
             Err(NoRoom(limit)) => {
                 let message = format!("over the limit of {limit} bytes of subscriptions (CAUSEWAY_MAX_PUBSUB_BYTES)");
-                replies.push_error(&refusal("OOM", message));
+                replies.push_error(&command.blame(refusal("OOM", message).by_limit("CAUSEWAY_MAX_PUBSUB_BYTES")));
                 return Ok(replies);
             }
         };
@@ -57,7 +57,7 @@ impl<'a> Subscriber<'a> {
             let count = if topic == Topic::ShardChannel { shard_channels } else { channels + patterns };
             replies.begin_push(3, session.resp);
             for part in [spec.name.into(), name.into(), count.into()] {
-                replies.push(&part, session.resp).map_err(|error| io::Error::other(error.message))?;
+                replies.push(&part, session.resp);
             }
             session.subscriptions = counts;
         }

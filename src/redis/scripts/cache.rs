@@ -1,22 +1,23 @@
 //! Compiled scripts, by the SHA-1 of their text.
+//!
+//! A client that has sent `SCRIPT LOAD` may rely on `EVALSHA`, also in a transaction, where it can't repair a `NOSCRIPT`. So
+//! these scripts have a large cache of their own. It never refuses one: a program that loads a new text for each call would
+//! then stop all others.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
+use super::compiler::compile_script;
 use super::counters::IncrementedKeys;
-use super::libraries::compiler;
 use crate::redis::error::{Result, error, shown};
 
-const CACHE_BYTES: usize = 4 << 20;
+const LOADED_BYTES: u64 = 24 << 20;
+const EVALUATED_BYTES: u64 = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
-
-/// Begins the first line of each script. With their arguments as locals, scripts can share read-only globals. It also makes
-/// the compiler ignore comments such as `--!optimize 2`.
-const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
 
 /// The hexadecimal digits of a SHA-1, in lower case.
 pub(super) type Sha = [u8; 40];
@@ -44,13 +45,13 @@ impl Script {
         } else {
             (None, source)
         };
-        // Folding of constants can make a thousand times as much bytecode as text, and its calls of built-in functions
-        // don't check the time.
-        let bytecode = compiler().set_optimization_level(0).compile([PREAMBLE, body].concat()).map_err(|error| {
-            let text = if let mlua::Error::SyntaxError { message, .. } = error { message } else { error.to_string() };
-            format!("Error compiling script (new function): user_script:{text:.512}")
-        })?;
+        let bytecode = compile_script(body)
+            .map_err(|text| format!("Error compiling script (new function): user_script:{text:.512}"))?;
         Ok(Self { sha, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
+    }
+
+    fn memory_bytes(&self) -> usize {
+        ENTRY_BYTES + self.bytecode.len()
     }
 }
 
@@ -78,42 +79,68 @@ struct ScriptWeigher;
 
 impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
     fn weight(&self, _: &Sha, script: &Arc<Script>) -> u64 {
-        (ENTRY_BYTES + script.bytecode.len()) as u64
+        script.memory_bytes() as u64
     }
 }
 
 /// When it is full, it first drops scripts that were not used again.
-pub(in crate::redis) struct ScriptCache(Cache<Sha, Arc<Script>, ScriptWeigher>);
+type BoundedScripts = Cache<Sha, Arc<Script>, ScriptWeigher>;
+
+fn bounded(bytes: u64) -> BoundedScripts {
+    // With one shard, the largest script fits.
+    let mut options = OptionsBuilder::new();
+    options.shards(1).estimated_items_capacity(1_024).weight_capacity(bytes);
+    let options = options.build().expect("the options are valid");
+    Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default())
+}
+
+pub(in crate::redis) struct ScriptCache {
+    loaded: BoundedScripts,
+    evaluated: BoundedScripts,
+}
 
 impl Default for ScriptCache {
     fn default() -> Self {
-        // With one shard, the largest script fits.
-        let mut options = OptionsBuilder::new();
-        options.shards(1).estimated_items_capacity(1_024).weight_capacity(CACHE_BYTES as u64);
-        let options = options.build().expect("the options are valid");
-        Self(Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default()))
+        Self { loaded: bounded(LOADED_BYTES), evaluated: bounded(EVALUATED_BYTES) }
     }
 }
 
 impl ScriptCache {
     /// Takes the digits in any letter case.
     pub(in crate::redis) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
-        self.0.get(&Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase()))
+        let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
+        // In this order, a script that another thread is just moving is found.
+        self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
     }
 
     pub(super) fn insert(&self, script: Arc<Script>) {
-        self.0.insert(script.sha, script);
+        self.evaluated.insert(script.sha, script);
+    }
+
+    /// Moves a script to the cache for `SCRIPT LOAD`.
+    pub(super) fn pin(&self, script: &Arc<Script>) {
+        static WARNING: Once = Once::new();
+        if self.loaded.weight() + script.memory_bytes() as u64 > LOADED_BYTES {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "loaded scripts fill their cache, so unused ones are dropped: pass values in ARGV, not in the text"
+                );
+            });
+        }
+        self.loaded.insert(script.sha, script.clone());
+        self.evaluated.remove(&script.sha);
     }
 
     pub(in crate::redis) fn clear(&self) {
-        self.0.clear();
+        self.loaded.clear();
+        self.evaluated.clear();
     }
 
     pub(in crate::redis) fn count(&self) -> usize {
-        self.0.len()
+        self.loaded.len() + self.evaluated.len()
     }
 
     pub(in crate::redis) fn memory_bytes(&self) -> u64 {
-        self.0.weight()
+        self.loaded.weight() + self.evaluated.weight()
     }
 }

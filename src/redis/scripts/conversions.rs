@@ -3,6 +3,7 @@
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
+use crate::redis::element_list::{ElementList, ElementPart, Grouping};
 use crate::redis::error::CommandError;
 use crate::redis::numbers::double_text;
 use crate::redis::reply::{Reply, ReplyBuffer, Resp};
@@ -70,8 +71,36 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
             tagged(lua, "map", table)
         }
         (Reply::Null | Reply::NullArray, Resp::Three) => Ok(Value::Nil),
+        (Reply::Elements(list, grouping), _) => elements_to_lua(lua, list, *grouping, resp),
         (Reply::Encoded(_), _) => Err(mlua::Error::runtime("a script can't read this reply")),
     }
+}
+
+fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp) -> Result<Value> {
+    let convert = |part| match part {
+        ElementPart::Bytes(bytes) => lua.create_string(bytes).map(Value::String),
+        ElementPart::Score(score) => reply_to_lua(lua, &score.into(), resp),
+    };
+    let tag = match (grouping, resp) {
+        (Grouping::Set, Resp::Three) => Some("set"),
+        (Grouping::Map, Resp::Three) => Some("map"),
+        _ => None,
+    };
+    let table = lua.create_table()?;
+    for (number, mut row) in (1_usize..).zip(list.rows()) {
+        if number.is_multiple_of(VALUES_PER_CLOCK_READING) {
+            limits::check_time()?;
+        }
+        if tag.is_some() {
+            let name = row.next().map(convert).transpose()?;
+            table.raw_set(name, row.next().map_or(Ok(Value::Boolean(true)), convert)?)?;
+        } else if grouping == Grouping::Nested {
+            table.raw_push(row.map(convert).collect::<Result<Vec<_>>>()?)?;
+        } else {
+            row.try_for_each(|part| table.raw_push(convert(part)?))?;
+        }
+    }
+    if let Some(tag) = tag { tagged(lua, tag, table) } else { Ok(Value::Table(table)) }
 }
 
 /// Encodes the result of a script. A small table can stand for a huge reply, so the limits hold here, too.
@@ -85,7 +114,7 @@ pub(super) struct ResultEncoder {
 
 impl ResultEncoder {
     pub(super) fn encode(result: &Value, client: Resp, script: Resp, max_bytes: usize) -> Result<Reply> {
-        let mut encoder = Self { buffer: ReplyBuffer::new(usize::MAX), client, script, max_bytes, values: 0 };
+        let mut encoder = Self { buffer: ReplyBuffer::new(), client, script, max_bytes, values: 0 };
         encoder.value(result, 0)?;
         if let Some(text) = encoder.buffer.bytes.strip_prefix(b"-") {
             let code = COUNTED_CODES.into_iter().find(|code| text.starts_with(code.as_bytes()));

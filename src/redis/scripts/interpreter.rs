@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use mlua::chunk::ChunkMode;
 use mlua::debug::Debug;
 use mlua::state::{GcIncParams, GcMode};
-use mlua::{Function, Lua, LuaString, Result, Table, Value, VmState};
+use mlua::{Function, Lua, LuaString, Result, Table, Value};
 
 use super::cache::{Script, Sha, sha_of};
-use super::{libraries, limits, steps};
+use super::{libraries, steps};
 use crate::redis::commands::REDIS_VERSION;
 
 /// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
@@ -52,21 +52,17 @@ impl Interpreter {
 
     fn new() -> Result<Box<Self>> {
         let lua = libraries::new_lua()?;
-        let check_caught = lua.create_function(limits::check_caught)?;
         let sha1hex = lua.create_function(|lua, text: LuaString| lua.create_string(sha_of(&text.as_bytes())))?;
         // Without line numbers, errors do not name places in the prelude.
         let compiler = libraries::compiler().set_debug_level(0);
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=library").set_compiler(compiler);
         let (script_line, log) = (lua.create_function(script_line)?, lua.create_function(log)?);
-        let driver = prelude.call((check_caught, script_line, sha1hex, log, REDIS_VERSION))?;
+        let driver = prelude.call((libraries::support(&lua)?, script_line, sha1hex, log, REDIS_VERSION))?;
         freeze(&lua.globals())?;
         lua.type_metatable::<LuaString>().as_ref().map_or(Ok(()), freeze)?;
         // The globals never change, so the interpreter may look them up when it loads a script.
         lua.globals().set_safeenv(true);
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().goal(HEAP_GOAL).step_multiplier(COLLECTOR_SPEED)));
-        lua.set_interrupt(|lua| {
-            limits::check_time().and_then(|()| limits::collect_if_short(lua)).map(|()| VmState::Continue)
-        });
         steps::watch(&lua)?;
         Ok(Box::new(Self { lua, driver, loaded: HashMap::default() }))
     }

@@ -2,7 +2,7 @@
 //! `pcall` can't keep it alive.
 
 use std::cell::Cell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use mlua::{Error, Lua, Result, Value};
 
@@ -60,24 +60,32 @@ pub(super) fn check_time() -> Result<()> {
     if is_late || STOP.get().is_some() { Err(stop(StopReason::Time)) } else { Ok(()) }
 }
 
-/// Takes an error that Lua has caught, and stops the script if it is about memory. An error of a Rust function becomes
-/// its text.
-pub(super) fn check_caught(lua: &Lua, error: Value) -> Result<Value> {
-    check_time()?;
-    match error {
-        Value::Error(error) => match cause(&error) {
-            Error::MemoryError(_) => Err(stop(StopReason::Memory)),
-            Error::RuntimeError(text) => check_caught(lua, Value::String(lua.create_string(text)?)),
-            other => lua.create_string(other.to_string()).map(Value::String),
-        },
-        Value::String(text) if is_about_memory(&text.as_bytes()) => Err(stop(StopReason::Memory)),
-        other => Ok(other),
-    }
+/// Stops the script unless it has so much time left.
+pub(super) fn require_time(time: Duration) -> Result<()> {
+    let is_short = DEADLINE.get().is_some_and(|deadline| Instant::now() + time > deadline);
+    if is_short { Err(stop(StopReason::Time)) } else { Ok(()) }
 }
 
-/// `coroutine.wrap` puts a position before the text. The second text hides an error whose handler had no memory.
-fn is_about_memory(error: &[u8]) -> bool {
-    error.ends_with(b"not enough memory") || error == b"error in error handling"
+pub(super) fn max_heap_bytes() -> usize {
+    let (_, limit) = HEAP_BYTES.get();
+    limit
+}
+
+/// Takes an error that Lua has caught, and stops the script if it is about memory. An error of a Rust function becomes
+/// its text.
+pub(super) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> Result<Value> {
+    check_time()?;
+    if lacks_memory {
+        return Err(stop(StopReason::Memory));
+    }
+    let Value::Error(error) = error else { return Ok(error) };
+    match cause(&error) {
+        Error::MemoryError(_) => Err(stop(StopReason::Memory)),
+        // mlua's own handler of the error had no memory.
+        Error::RuntimeError(text) if text == "error in error handling" => Err(stop(StopReason::Memory)),
+        Error::RuntimeError(text) => lua.create_string(text).map(Value::String),
+        other => lua.create_string(other.to_string()).map(Value::String),
+    }
 }
 
 pub(super) fn cause(error: &Error) -> &Error {

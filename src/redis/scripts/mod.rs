@@ -5,7 +5,7 @@
 //! their replies into Lua values, and the script's result into a reply.
 //!
 //! All other writes wait for a script. So a script first gets a short trial. If it needs more, its batch is dropped, and runs
-//! again in a long [turn](turns), which one script has at a time.
+//! again in a long [turn](super::turn), which one script has at a time.
 //!
 //! Invariants:
 //! - A script that passes its [`limits`], or whose command is refused, writes nothing. It can't catch that.
@@ -13,23 +13,24 @@
 //! - The threads of the runtime run no Lua, and compile none.
 
 mod cache;
+mod compiler;
 mod conversions;
 mod counters;
+mod decimal;
 mod interpreter;
 pub mod libraries;
 mod limits;
+mod loading;
 mod run;
 mod steps;
 mod thread;
-mod turns;
 
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::run::{load, run};
+pub(super) use self::loading::{load, load_and_pin};
+pub(super) use self::run::run;
 use self::thread::ScriptThread;
-use self::turns::LongTurns;
-pub(super) use self::turns::ScriptTurn;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ScriptLimits {
@@ -42,6 +43,5 @@ pub struct ScriptLimits {
 #[derive(Default)]
 pub(super) struct Scripts {
     pub(super) cache: ScriptCache,
-    pub(super) long_turns: LongTurns,
     pub(super) thread: ScriptThread,
 }

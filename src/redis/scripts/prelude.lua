@@ -1,7 +1,7 @@
--- The table `redis`, and the functions of Lua that could outlive a limit. Returns the function that runs a script.
+-- The table `redis`. Returns the function that runs a script.
 
-local check_caught, script_line, sha1hex, log, version = ...
-local raw_pcall, raw_xpcall, resume = pcall, xpcall, coroutine.resume
+local support, script_line, sha1hex, log, version = ...
+local raw_xpcall, caught = support.raw_xpcall, support.caught
 local error, select, type, tostring, tonumber, rawget = error, select, type, tostring, tonumber, rawget
 
 local MAX_ARGUMENTS = 32768
@@ -9,50 +9,13 @@ local MAX_LOG_LINES = 16
 local MAX_LOG_BYTES = 1024
 
 -- The state of the script that runs.
-local execute, resp, log_lines, error_line
+local execute, resp, log_lines, error_line, keys, arguments
 
 local function fail(message)
     error({ err = "ERR " .. message })
 end
 
-local function checked(ok, ...)
-    if ok then
-        return ok, ...
-    end
-    return false, check_caught((...))
-end
-
--- As in Redis, `pcall` returns the text of a command's error.
-local function with_text(ok, ...)
-    if ok then
-        return ok, ...
-    end
-    local problem = check_caught((...))
-    local text = type(problem) == "table" and rawget(problem, "err")
-    return false, type(text) == "string" and text or problem
-end
-
-local function handled(handler, ok, ...)
-    if ok then
-        return ok, ...
-    end
-    local _, result = checked(raw_pcall(handler, check_caught((...))))
-    return false, result
-end
-
-function pcall(...)
-    return with_text(raw_pcall(...))
-end
-
-function xpcall(body, handler)
-    return handled(handler, raw_pcall(body))
-end
-
-function coroutine.resume(...)
-    return checked(resume(...))
-end
-
--- Returns a function that runs a command. It makes no further call, because each costs a look at the clock.
+-- Returns a function that runs a command.
 local function caller(raises, only_checks)
     return function(...)
         if select("#", ...) > MAX_ARGUMENTS then
@@ -138,6 +101,12 @@ function redis.debug() end
 
 setmetatable(_G, {
     __index = function(_, name)
+        -- The script has these two as locals, but `_G.KEYS` and the code of `loadstring` look here.
+        if name == "KEYS" then
+            return keys
+        elseif name == "ARGV" then
+            return arguments
+        end
         error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
     end,
 })
@@ -155,12 +124,14 @@ local function error_text(problem)
     return type(text) == "string" and text or "ERR unknown error"
 end
 
-return function(script, sha, commands, keys, arguments)
+return function(script, sha, commands, ...)
+    keys, arguments = ...
     execute, resp, log_lines, error_line = commands, 2, 0, nil
     local ok, result = raw_xpcall(script, note_line, keys, arguments)
+    keys, arguments = nil, nil
     if not ok then
         local place = error_line and " script: " .. sha .. ", on @user_script:" .. error_line .. "."
-        result = { err = error_text(check_caught(result)) .. (place or "") }
+        result = { err = error_text(caught(result)) .. (place or "") }
     end
     return result, resp
 end

@@ -1,45 +1,20 @@
 //! One run of a script, and the commands that it calls.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::cache::{Script, sha_of};
+use super::cache::Script;
 use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
 use crate::redis::call::Call;
 use crate::redis::commands::{self, Flag};
-use crate::redis::error::{CommandError, Reach, Result, Shortage, error, over_limit, refusal, within};
+use crate::redis::error::{CommandError, Need, Reach, Result, error, over_limit, refusal, within};
 use crate::redis::framing::RawCommand;
+use crate::redis::limits::RESULT_SETTING;
 use crate::redis::reply::{Reply, Resp};
-
-/// The compiler can't be interrupted, and takes about a hundred times as much memory as the text.
-const MAX_SOURCE_BYTES: usize = 64 << 10;
-/// A longer script needs a long turn to be compiled.
-const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
-
-/// Returns the script with this text, and adds it to the cache.
-pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
-    if source.len() > MAX_SOURCE_BYTES {
-        return Err(format!("over the limit of {MAX_SOURCE_BYTES} bytes in a script").into());
-    }
-    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
-    if let Some(script) = cache.find(&sha) {
-        return Ok(script);
-    }
-    if source.len() > MAX_TRIAL_SOURCE_BYTES {
-        call.turn.require_long()?;
-    }
-    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.time(call.server.options.limits.scripts)) {
-        return Err(past_limit(call, StopReason::Time));
-    }
-    let script = Arc::new(Script::compile(sha, source)?);
-    cache.insert(script.clone());
-    Ok(script)
-}
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
 pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
@@ -54,29 +29,33 @@ pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_re
     let (database, resp) = (call.session.database, call.session.resp);
     // The scripts of a transaction share their time.
     let began = call.transaction.unwrap_or_else(Instant::now);
-    let deadline = began + call.turn.time(call.server.options.limits.scripts);
+    let deadline = began + call.turn.script_time();
     let may_write = !is_read_only && script.writes != Some(false);
     let counters = script.incremented.among(call.args.clone().take(keys));
-    let mut run = ScriptRun { counters, call, began, deadline, may_write, refusal: None };
+    let memory_bytes = call.turn.take_script_memory();
+    let outer_deadline = call.turn.deadline.replace(Some(deadline));
+    let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
     interpreter.put_back();
     (call.session.database, call.session.resp) = (database, resp);
-    match (refusal, stop, result) {
-        (Some(refusal), ..) if refusal.reach == Reach::Shortage(Shortage::Time) => {
-            Err(past_limit(call, StopReason::Time))
-        }
-        (Some(refusal), ..) => Err(refusal),
-        (_, Some(reason), _) => Err(past_limit(call, reason)),
-        (.., Err(error)) if matches!(limits::cause(&error), mlua::Error::MemoryError(_)) => {
-            Err(past_limit(call, StopReason::Memory))
-        }
-        (.., result) => result.map_err(failure),
+    call.turn.deadline.set(outer_deadline);
+    let reason = match (refusal, stop, result) {
+        (Some(refusal), ..) if refusal.reach == Reach::Deadline => StopReason::Time,
+        (Some(refusal), ..) => return Err(refusal),
+        (_, Some(reason), _) => reason,
+        (.., Err(error)) if matches!(limits::cause(&error), mlua::Error::MemoryError(_)) => StopReason::Memory,
+        (.., result) => return result.map_err(failure),
+    };
+    if reason == StopReason::Memory && memory_bytes < call.server.options.limits.scripts.memory_bytes {
+        call.turn.require_long()?;
+        return Err(Need::LargeTurn.into());
     }
+    Err(past_limit(call, reason))
 }
 
 /// In a trial, each limit only asks for a long turn. So a script passes a limit once, even if its batch runs several times.
-fn past_limit(call: &Call, reason: StopReason) -> CommandError {
+pub(super) fn past_limit(call: &Call, reason: StopReason) -> CommandError {
     if let Err(shortage) = call.turn.require_long() {
         return shortage;
     }
@@ -87,7 +66,7 @@ fn past_limit(call: &Call, reason: StopReason) -> CommandError {
         ("time", over_limit(limits.time.as_millis() as usize, "ms for a script", "CAUSEWAY_MAX_SCRIPT_MS"))
     };
     call.server.options.metrics.stopped_scripts.with_label_values(&[label]).inc();
-    refusal(error.code, format!("{}; the script wrote nothing", error.message))
+    CommandError { message: format!("{}; the script wrote nothing", error.message).into(), ..error }
 }
 
 fn failure(error: mlua::Error) -> CommandError {
@@ -98,6 +77,7 @@ struct ScriptRun<'c, 'a, 'k> {
     call: &'c mut Call<'a, 'k>,
     began: Instant,
     deadline: Instant,
+    memory_bytes: usize,
     may_write: bool,
     counters: ScriptCounters<'a>,
     /// The error that ends the script and its batch.
@@ -107,7 +87,7 @@ struct ScriptRun<'c, 'a, 'k> {
 impl ScriptRun<'_, '_, '_> {
     fn evaluate(&mut self, interpreter: &Interpreter, script: LoadedScript, keys: usize) -> mlua::Result<Reply> {
         let (Interpreter { lua, driver, .. }, client) = (interpreter, self.call.session.resp);
-        let memory_bytes = self.call.server.options.limits.scripts.memory_bytes;
+        let memory_bytes = self.memory_bytes;
         limits::begin(lua, self.deadline, memory_bytes)?;
         let (keys, arguments) = (self.take_arguments(lua, keys)?, self.take_arguments(lua, self.call.args.len())?);
         let (result, resp): (Value, u8) = lua.scope(|scope| {
@@ -147,10 +127,10 @@ impl ScriptRun<'_, '_, '_> {
         if words.is_empty() {
             return Err(error("Please specify at least one argument for this redis lib call"));
         }
-        let (mut raw, max_bytes) = (RawCommand::with_usual_room(), self.call.server.options.limits.request_bytes);
+        let (mut raw, max_bytes) = (RawCommand::with_usual_room(), self.call.server.options.limits.result_bytes);
         for word in words {
             let push = |word: &[u8]| {
-                within(raw.size() + word.len(), max_bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES")
+                within(raw.size() + word.len(), max_bytes, "bytes in a command", RESULT_SETTING)
                     .map(|()| raw.push_word(word))
             };
             with_word(word, push).ok_or(error("Lua redis lib command arguments must be strings or integers"))??;
@@ -188,18 +168,8 @@ impl ScriptRun<'_, '_, '_> {
             turn.require_long()?;
         }
         session.resp = resp;
-        let (transaction, script_deadline) = (Some(self.began), Some(self.deadline));
-        let reply = spec.call(&mut Call {
-            name: spec.name,
-            args,
-            session,
-            keys,
-            reader,
-            server,
-            transaction,
-            turn,
-            script_deadline,
-        })?;
+        let transaction = Some(self.began);
+        let reply = spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction, turn })?;
         if let Some(key) = first_hit {
             count_first_hit(self.call, &key)?;
         }

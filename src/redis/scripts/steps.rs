@@ -1,30 +1,64 @@
-//! Checks the time between instructions.
+//! Checks the limits while Lua code runs.
 //!
-//! Luau's interrupt comes only at calls, returns and loops. Code without these, such as `s + s + s …` on a string of several
-//! MiB, could run for minutes. mlua does not wrap Luau's hook for single steps, so this is the one module that needs Luau's C API.
+//! Luau's interrupt comes only at calls, returns, loops and the steps of a pattern match. Code without these, such as
+//! `s + s + s …` on a string of several MiB, could run for minutes. So a hook for single steps checks the time, too. mlua does
+//! not wrap that hook, and its wrapper of the interrupt takes as long as several instructions. So this module uses Luau's C API.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
+use std::ffi::c_int;
 
-use mlua::{Lua, Result, ffi};
+use mlua::{Lua, Result, VmState, ffi};
 
-use super::limits::check_time;
+use super::limits::{check_time, collect_if_short};
 
-/// An instruction takes at most a few milliseconds, because the memory of a script is limited.
+/// The time of an instruction is bounded, because the memory of a script is limited.
 const STEPS_PER_CHECK: u8 = 16;
+/// An interrupt checks all limits when the size of the heap has changed by so much.
+const HEAP_BYTES_PER_CHECK: usize = 4 << 10;
+
+type InterruptHook = unsafe extern "C-unwind" fn(*mut ffi::lua_State, c_int);
 
 thread_local! {
     static STEPS: Cell<u8> = const { Cell::new(0) };
+    static STEPS_AT_INTERRUPT: Cell<u8> = const { Cell::new(0) };
+    static CHECKED_HEAP_BYTES: Cell<usize> = const { Cell::new(0) };
+    /// The hook of mlua, which checks all limits.
+    static FULL_CHECK: Cell<Option<InterruptHook>> = const { Cell::new(None) };
 }
 
 /// Applies to all code that the state runs from now on, and to its new coroutines.
 pub(super) fn watch(lua: &Lua) -> Result<()> {
-    // SAFETY: mlua passes a valid state. Both calls only set a field of it, and leave its stack alone.
+    lua.set_interrupt(|lua| check_time().and_then(|()| collect_if_short(lua)).map(|()| VmState::Continue));
+    // SAFETY: mlua passes a valid state. The calls only set fields of it, and leave its stack alone.
     unsafe {
         lua.exec_raw((), |state| {
-            (*ffi::lua_callbacks(state)).debugstep = Some(step);
+            let callbacks = ffi::lua_callbacks(state);
+            FULL_CHECK.set((*callbacks).interrupt.replace(interrupt));
+            (*callbacks).debugstep = Some(step);
             ffi::lua_singlestep(state, 1);
         })
+    }
+}
+
+unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phase: c_int) {
+    // An interrupt from inside the collector must not raise an error.
+    if collector_phase >= 0 {
+        return;
+    }
+    // No instruction runs between the steps of a pattern match.
+    let is_matching = STEPS_AT_INTERRUPT.replace(STEPS.get()) == STEPS.get();
+    // SAFETY: Luau passes a valid state. -1 stands for all categories of memory.
+    let heap_bytes = unsafe { ffi::lua_totalbytes(state, -1) };
+    let has_heap_changed = heap_bytes.abs_diff(CHECKED_HEAP_BYTES.get()) > HEAP_BYTES_PER_CHECK;
+    if (has_heap_changed || (is_matching && check_time().is_err()))
+        && let Some(full_check) = FULL_CHECK.get()
+    {
+        // SAFETY: mlua's hook gets the arguments that Luau would give it.
+        unsafe {
+            full_check(state, collector_phase);
+            CHECKED_HEAP_BYTES.set(ffi::lua_totalbytes(state, -1));
+        }
     }
 }
 

@@ -22,7 +22,7 @@ fn parse(bytes: &[u8], chunk_bytes: usize) -> Vec<OwnedFrame> {
             match parser.parse(&mut chunk, SizeLimit { bytes: MAX_BYTES, skips: true }) {
                 Ok(None) => {}
                 Ok(Some(Request::Command(command))) => frames.push(frame(command.words())),
-                Ok(Some(Request::TooLarge)) => frames.push(OwnedFrame::Null),
+                Ok(Some(Request::TooLarge(_))) => frames.push(OwnedFrame::Null),
                 Err(error) => return [frames, vec![OwnedFrame::Error(error.message.into())]].concat(),
             }
         }

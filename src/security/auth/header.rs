@@ -22,7 +22,15 @@ use super::keys::{KeyId, SigningKey};
 pub struct Digest(pub(super) [u8; 32]);
 
 pub fn digest(body: &[u8]) -> Digest {
-    Digest(blake3::hash(body).into())
+    digest_of_parts(&[body])
+}
+
+pub fn digest_of_parts(body: &[impl AsRef<[u8]>]) -> Digest {
+    let mut hasher = blake3::Hasher::new();
+    for part in body {
+        hasher.update(part.as_ref());
+    }
+    Digest(hasher.finalize().into())
 }
 
 /// Identifies a receiving process: random bits of the process, and how often it has changed its challenge.

@@ -28,7 +28,7 @@ mod tests;
 mod tokens;
 mod verifier;
 
-pub use header::{Challenge, Digest, digest};
+pub use header::{Challenge, Digest, digest, digest_of_parts};
 pub use keys::{KeyId, Keyring, SharedKeyring};
 pub use replays::{MAX_SERIES, ReplayFilter, WINDOW};
 pub use secrets::{InvalidSecrets, Secrets};

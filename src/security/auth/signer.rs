@@ -1,6 +1,8 @@
 //! The sender's side: signs requests to one peer, and verifies that the answers come from a node that knows the secret.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::header::{self, Challenge, Digest, RequestClaims};
 use super::keys::{Keyring, SigningKey};
@@ -90,7 +92,7 @@ impl RequestSigner {
     }
 
     fn state(&self) -> MutexGuard<'_, SignerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The receiver's side: verifies a request by its head, then its body piece by piece, and signs the answer.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use blake3::Hasher;
+use parking_lot::Mutex;
 
 use super::header::{self, Challenge, Digest, PeerHeader, SignedHeader};
 use super::keys::{KeyId, SharedKeyring, SigningKey};
@@ -150,8 +151,8 @@ impl RequestVerifier {
         Ok(Some((claim, key.clone())))
     }
 
-    fn replays(&self) -> std::sync::MutexGuard<'_, ReplayFilter> {
-        self.replays.lock().unwrap_or_else(PoisonError::into_inner)
+    fn replays(&self) -> parking_lot::MutexGuard<'_, ReplayFilter> {
+        self.replays.lock()
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
+use super::directory::generation::{FileRemover, KeyStore};
 use super::engine::CommitChanges;
-use super::generation::{FileRemover, KeyStore};
-use super::state_transfer::StateBuilder;
-use super::value_file_gc::ValueFileGc;
-use super::value_files::{self, NewPointers};
+use super::rebuild::state_transfer::StateBuilder;
+use super::values::value_file_gc::ValueFileGc;
+use super::values::value_files::{self, NewPointers};
 use super::{DiskOptions, record};
 use crate::causality::{Ancestry, VersionVector};
 use crate::format::base::Base;
@@ -22,7 +22,7 @@ const GC_READ_PER_BYTE: usize = 2;
 const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 
 /// What a commit needs and changes. Its lock puts commits in order.
-pub(super) struct CommitState {
+pub(crate) struct CommitState {
     pub(super) appender: Appender,
     pub(super) keys: Arc<KeyStore>,
     /// As of the last commit.

@@ -13,59 +13,42 @@
 //!
 //! No other process may open the directory or change its files.
 
-mod census;
+mod caches;
 mod commits;
-mod compactor;
 mod directory;
-mod directory_builder;
 mod elements;
-mod empty_ranges;
 mod engine;
-mod generation;
-mod hard_links;
-mod hot_keys;
 mod indexes;
-mod out_of_line;
-mod read_versions;
+mod rebuild;
 mod record;
-mod recovery;
-mod replayed;
 mod snapshot;
 mod space;
-mod state_transfer;
-mod strays;
-mod survey;
-mod table_gc;
-mod table_runs;
-mod tables;
 #[cfg(test)]
 mod tests;
-mod timeline;
-mod tree_reader;
-mod value_file_gc;
-mod value_files;
-mod write_buffer;
+mod values;
 
-pub use census::CountedKeys;
-pub use directory_builder::DirectoryBuilder;
-pub use state_transfer::StateBuilder;
+pub use indexes::census::CountedKeys;
+pub use rebuild::directory_builder::DirectoryBuilder;
+pub use rebuild::state_transfer::StateBuilder;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 
-use self::census::Census;
 use self::commits::{CommitState, base};
+use self::directory::generation::{self, FileRemover, Generations, KeyStore};
 use self::directory::{BASE_FORMAT, LockedDirectory};
 use self::engine::Engine;
-use self::generation::{FileRemover, Generations, KeyStore};
+use self::indexes::census::Census;
+use self::rebuild::recovery;
+use self::rebuild::state_transfer::SharedParts;
 use self::snapshot::DiskSnapshot;
-use self::state_transfer::SharedParts;
-use self::value_file_gc::ValueFileGc;
+use self::values::value_file_gc::ValueFileGc;
 use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files::{self, FileResult};
 use super::oplog;
@@ -75,7 +58,7 @@ use super::{
 };
 use crate::causality::VersionVector;
 use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use crate::types::{CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
+use crate::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.
@@ -97,6 +80,8 @@ pub struct DiskOptions {
     pub tail_bytes: usize,
     /// The size at which the op log begins a new file.
     pub segment_bytes: u64,
+    /// The least [capacity](BlockCounts::capacity) of a block of a list or a sorted set.
+    pub block_elements: u64,
 }
 
 impl DiskOptions {
@@ -109,6 +94,7 @@ impl DiskOptions {
             write_buffer_bytes: 32 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
+            block_elements: BlockCounts::DEFAULT_CAPACITY,
         }
     }
 
@@ -289,7 +275,7 @@ impl DiskStorage {
 
     /// Locks out commits. Fails if an earlier commit failed.
     fn lock_commits(&self) -> Result<MutexGuard<'_, CommitState>, StorageError> {
-        let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let commits = self.commits.lock();
         if commits.failed { Err(StorageError::Engine("an earlier commit failed".to_owned())) } else { Ok(commits) }
     }
 
@@ -384,6 +370,10 @@ impl Storage for DiskStorage {
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.shared.published.load().uncached_in_line(key)?)
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        self.shared.published.load().block_counts(key, kind)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

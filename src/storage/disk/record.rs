@@ -9,11 +9,11 @@ use crate::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use crate::format;
 use crate::format::op::MAX_KEY_BYTES;
 use crate::storage::StorageError;
-use crate::types::Removal;
+use crate::types::{CollectionType, Removal};
 
 /// Every kind of record, in the order of their keys. A key is a [tag](Self::tag), then the fields; numbers are big endian.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum RecordKey<'a> {
+pub(crate) enum RecordKey<'a> {
     /// Holds the siblings of a client's key.
     Siblings(&'a str),
     /// Belongs to an [element](super::elements::layout) of a client's key. A long key is encoded as its hash.
@@ -24,10 +24,14 @@ pub(super) enum RecordKey<'a> {
     Ancestry(Origin),
     /// Names the commit whose state the tables hold.
     Checkpoint,
-    /// Holds the usage of all [value files](super::value_files).
+    /// Holds the usage of all [value files](super::values::value_files).
     FileUsage,
     /// Says that writes of elements follow format 9. Holds nothing.
     Layout,
+    /// Holds the position of the checkpoint with which the counts were saved.
+    CountsPosition,
+    /// Holds the [counts](super::elements::counts) of a collection, by the prefix of its elements.
+    Counts(CollectionType, &'a [u8]),
     /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
     Removal(Removal, &'a str),
     /// Holds an unfinished [sweep](super::elements::gc), by its id.
@@ -44,6 +48,7 @@ const AFTER_CLIENTS: &[u8] = &[0xfd];
 const END_OF_KEY: u8 = 0xff;
 const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
+const COUNTS_TAG: &[u8] = b"\xffranks/";
 const SWEEP_TAG: &[u8] = b"\xffsweep/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
@@ -62,6 +67,8 @@ impl<'a> RecordKey<'a> {
             Self::Removal(Removal { waits_for_all: false, .. }, _) => b"\xffremoval/",
             Self::Removal(Removal { waits_for_all: true, .. }, _) => b"\xffremoval-all/",
             Self::Layout => b"\xfflayout",
+            Self::CountsPosition => b"\xffranks",
+            Self::Counts(..) => COUNTS_TAG,
             Self::Sweep(_) => SWEEP_TAG,
             Self::Padding => b"\xffvalue",
             Self::Value(..) => VALUE_TAG,
@@ -81,7 +88,8 @@ impl<'a> RecordKey<'a> {
             Self::Element(key, name) => [tag, key.as_bytes(), &[END_OF_KEY], name].concat().into(),
             Self::Conflict(key) => [tag, key.as_bytes()].concat().into(),
             Self::Ancestry(origin) => [tag, &pair(origin.node, origin.incarnation.0)].concat().into(),
-            Self::Checkpoint | Self::FileUsage | Self::Layout | Self::Padding => tag.into(),
+            Self::Checkpoint | Self::FileUsage | Self::Layout | Self::CountsPosition | Self::Padding => tag.into(),
+            Self::Counts(kind, prefix) => [tag, &[kind as u8], prefix].concat().into(),
             Self::Sweep(id) => [tag, &id.to_be_bytes()].concat().into(),
             Self::Removal(Removal { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
@@ -104,7 +112,7 @@ pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
 
 /// The records that are listed together. Each section is sorted and flushed apart from the others.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Section {
+pub(crate) enum Section {
     Keys,
     Elements,
     Others,
@@ -150,7 +158,7 @@ pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
     key.get(..=end + hash_bytes)
 }
 
-pub(super) struct RecordRange {
+pub(crate) struct RecordRange {
     pub(super) first: Vec<u8>,
     /// The first key after the range.
     pub(super) end: Vec<u8>,
@@ -164,6 +172,10 @@ impl RecordRange {
     /// The records of all keys' elements.
     pub(super) fn elements() -> Self {
         Self { first: AFTER_CLIENTS.into(), end: RecordKey::Conflict("").tag().into() }
+    }
+
+    pub(super) fn counts() -> Self {
+        Self { first: COUNTS_TAG.into(), end: [COUNTS_TAG, &[u8::MAX]].concat() }
     }
 
     pub(super) fn sweeps() -> Self {
@@ -206,7 +218,7 @@ mod tests {
         let for_all = [b"\xffremoval-all", &removal[b"\xffremoval".len()..]].concat();
         let long = "k".repeat(257);
         let hashed = [b"\xfd\xff", &blake3::hash(long.as_bytes()).as_bytes()[..], b"\x02f"].concat();
-        let golden: [(RecordKey, &[u8]); 12] = [
+        let golden: [(RecordKey, &[u8]); 14] = [
             (RecordKey::Siblings("k"), b"k"),
             (RecordKey::Conflict("k"), b"\xfek"),
             (RecordKey::Ancestry(origin), b"\xffancestry/\0\0\0\x01\0\0\0\0\0\0\0\x02"),
@@ -217,6 +229,8 @@ mod tests {
             (RecordKey::Removal(due(true), "k"), &for_all),
             (RecordKey::Element("k", b"\x02f"), b"\xfdk\xff\x02f"),
             (RecordKey::Element(&long, b"\x02f"), &hashed),
+            (RecordKey::CountsPosition, b"\xffranks"),
+            (RecordKey::Counts(CollectionType::List, b"\xfdk\xff"), b"\xffranks/\x04\xfdk\xff"),
             (RecordKey::Layout, b"\xfflayout"),
             (RecordKey::Sweep(2), b"\xffsweep/\0\0\0\0\0\0\0\x02"),
         ];

@@ -4,27 +4,26 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lsm_tree::{UserKey, UserValue};
 
-use super::elements::small::{SMALL_RECORDS, SmallCollection};
-use super::empty_ranges::Listing;
-use super::engine::Engine;
-use super::generation::KeyStore;
+use super::caches::empty_ranges::Listing;
+use super::caches::small::{SMALL_RECORDS, SmallCollection};
+use super::directory::generation::KeyStore;
+use super::engine::read_versions::ReadVersion;
+use super::engine::{Engine, UserKey, UserValue};
 use super::indexes::removal_key;
-use super::out_of_line;
-use super::read_versions::ReadVersion;
 use super::record::{RecordKey, RecordRange};
+use super::values::out_of_line;
 use crate::causality::{Dot, VersionVector};
 use crate::format;
 use crate::replica::Checkpoint;
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
 use crate::types::{
-    Address, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup, Removal,
-    ResetNeed, Siblings, StringDigest, Unreadable,
+    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
+    Removal, ResetNeed, Siblings, StringDigest, Unreadable,
 };
 
 #[derive(Clone)]
-pub(super) struct DiskSnapshot {
+pub(crate) struct DiskSnapshot {
     version: ReadVersion,
     position: u64,
     vector: VersionVector,
@@ -260,6 +259,10 @@ impl KeyStates for DiskSnapshot {
 
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
         Ok(self.keys.engine().key_record(&self.version, key)?.digest(dot))
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        Ok(self.version.block_counts(key, kind))
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -29,9 +29,11 @@ impl DiskStorage {
         Ok(())
     }
 
-    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, and one for a migration.
+    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, one for a migration,
+    /// and one for each collection whose counts need a walk.
     pub fn sweeps(&self) -> usize {
-        self.shared.published.load().engine().sweeps.len()
+        let published = self.shared.published.load();
+        published.engine().sweeps.len() + published.engine().counts.unfinished()
     }
 
     /// Takes one step of a sweep. Returns `false` if there is none, or the disk has no room for it. Commits wait only for a
@@ -40,11 +42,15 @@ impl DiskStorage {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
         let engine = keys.engine();
-        let Some(mut step) = SweepStep::begin(engine) else { return Ok(false) };
+        let has_counted = engine.continue_counts();
+        if has_counted {
+            self.publish(&commits);
+        }
+        let Some(mut step) = SweepStep::begin(engine) else { return Ok(has_counted) };
         drop(commits);
         engine.compactor.wait_for_room()?;
         if !engine.has_room_to_flush() {
-            return Ok(false);
+            return Ok(has_counted);
         }
         step.search(engine)?;
         let commits = self.lock_commits()?;

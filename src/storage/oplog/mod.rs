@@ -17,6 +17,7 @@
 
 mod file_reader;
 mod index;
+mod large_records;
 mod opening;
 mod read;
 mod record;
@@ -32,10 +33,12 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 pub(super) use self::file_reader::LogFileReader;
+use parking_lot::{RwLock, RwLockReadGuard};
+
 use self::index::{LogIndex, LogPlace};
 pub(super) use self::opening::open;
 pub(super) use self::record::CommitRecord;
@@ -227,7 +230,7 @@ impl OpLog {
 
     fn read_committed(&self) -> RwLockReadGuard<'_, Committed> {
         // A thread that panicked with the lock was reading, or had added ops that are durable.
-        self.committed.read().unwrap_or_else(PoisonError::into_inner)
+        self.committed.read()
     }
 }
 
@@ -314,7 +317,7 @@ impl Appender {
 
     /// Makes an appended commit visible to readers.
     pub(super) fn publish(&self, durable: DurableCommit) -> Result<(), StorageError> {
-        let mut committed = self.log.committed.write().unwrap_or_else(PoisonError::into_inner);
+        let mut committed = self.log.committed.write();
         let Committed { segments, index, tail, next } = &mut *committed;
         let last = durable.ops.last().map_or(*next - 1, |op| op.position);
         segments.insert(self.segment.first, CommittedSegment { segment: self.segment.clone(), end: durable.end, last });
@@ -334,7 +337,7 @@ impl Appender {
         let leap = base.leaped.then(|| base.vector.clone());
         self.begin_segment(position + 1, Some(base))?;
         self.next = position + 1;
-        let mut committed = self.log.committed.write().unwrap_or_else(PoisonError::into_inner);
+        let mut committed = self.log.committed.write();
         let Committed { segments, index, tail, next } = &mut *committed;
         segments.insert(self.next, CommittedSegment { segment: self.segment.clone(), end: self.end, last: position });
         if let Some(vector) = leap {

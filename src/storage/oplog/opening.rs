@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, RwLock};
+
+use parking_lot::RwLock;
 
 use super::index::{LogIndex, LogPlace};
 use super::record::{self, LogRecord};

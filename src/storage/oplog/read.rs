@@ -9,6 +9,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::index::{self, Anchor, LogPlace};
+use super::large_records::LARGE_RECORD_BYTES;
 use super::record::{self, LogRecord, SumBytes};
 use super::segment::{RecordStep, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
@@ -106,7 +107,9 @@ impl OpLog {
         loop {
             match scan.step()? {
                 ScanStep::Op { dot: found, .. } if found == to => return Ok(bytes),
-                ScanStep::Op { dot: found, bytes: op, .. } if found.origin == to.origin => bytes += op.len() as u64,
+                ScanStep::Op { dot: found, bytes: OpBytes(op, _), .. } if found.origin == to.origin => {
+                    bytes += op.len() as u64
+                }
                 ScanStep::Op { .. } | ScanStep::Other => {}
                 ScanStep::End => return Err(index::missing(to)),
             }
@@ -223,10 +226,13 @@ struct LogScan<'a> {
 }
 
 enum ScanStep<'s> {
-    Op { position: u64, dot: Dot, bytes: &'s [u8], sums: &'s [SumBytes] },
+    Op { position: u64, dot: Dot, bytes: OpBytes<'s>, sums: &'s [SumBytes] },
     Other,
     End,
 }
+
+/// The bytes of an op, and the shared record that has them if it is large.
+struct OpBytes<'s>(&'s [u8], Option<Bytes>);
 
 impl LogScan<'_> {
     /// Continues with `walk`, unless the scan is farther already.
@@ -249,7 +255,8 @@ impl LogScan<'_> {
         match self.walk.step() {
             Ok(RecordStep::Record(_, LogRecord::Op { position, bytes, sums })) => {
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
-                Ok(ScanStep::Op { position, dot, bytes, sums })
+                let shared = if bytes.len() > LARGE_RECORD_BYTES { segment.large_records.get(offset) } else { None };
+                Ok(ScanStep::Op { position, dot, bytes: OpBytes(bytes, shared), sums })
             }
             Ok(RecordStep::Record(..) | RecordStep::End) => Ok(ScanStep::Other),
             Ok(RecordStep::Broken) => {
@@ -266,8 +273,9 @@ impl LogScan<'_> {
     }
 }
 
-fn stored(position: u64, dot: Dot, bytes: &[u8], sums: &[SumBytes]) -> StoredOp {
-    StoredOp { position, dot, bytes: Bytes::copy_from_slice(bytes), sums: sums.iter().map(record::read_sum).collect() }
+fn stored(position: u64, dot: Dot, OpBytes(bytes, shared): OpBytes, sums: &[SumBytes]) -> StoredOp {
+    let bytes = shared.map_or_else(|| Bytes::copy_from_slice(bytes), |record| record.slice_ref(bytes));
+    StoredOp { position, dot, bytes, sums: sums.iter().map(record::read_sum).collect() }
 }
 
 fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) {

@@ -6,6 +6,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use super::large_records::{LARGE_RECORD_BYTES, LargeRecords};
 use super::record::{self, LogRecord};
 use crate::format::base::{self, Base};
 use crate::storage::files::{self, FileResult};
@@ -39,6 +42,7 @@ pub(super) struct Segment {
     pub(super) base: Option<Base>,
     /// Where its first commit begins.
     pub(super) start: u64,
+    pub(super) large_records: LargeRecords,
 }
 
 impl Segment {
@@ -51,7 +55,7 @@ impl Segment {
             record::write_base(&mut bytes, salt, &base::encode(base));
         }
         let file = files::create(directory, UNFINISHED, &path, &bytes)?;
-        Ok(Self { file, path, first, salt, base, start: bytes.len() as u64 })
+        Ok(Self { file, path, first, salt, base, start: bytes.len() as u64, large_records: LargeRecords::default() })
     }
 
     /// The path of the segment that begins at a position.
@@ -73,7 +77,7 @@ impl Segment {
         } else {
             return Ok(None);
         };
-        Ok(Some(Self { file, path: path.to_owned(), first, salt, base, start }))
+        Ok(Some(Self { file, path: path.to_owned(), first, salt, base, start, large_records: LargeRecords::default() }))
     }
 
     pub(super) fn file_bytes(&self) -> io::Result<u64> {
@@ -97,6 +101,7 @@ impl Segment {
             buffer: Vec::new(),
             start: offset,
             at: 0,
+            large_record: Bytes::new(),
             read_bytes: FIRST_READ_BYTES,
         }
     }
@@ -166,6 +171,8 @@ pub(super) struct RecordWalk {
     /// Where the buffer begins in the file, and where the next record begins in the buffer.
     start: u64,
     at: usize,
+    /// The record of the last step, if it is too large for the buffer.
+    large_record: Bytes,
     read_bytes: usize,
 }
 
@@ -191,6 +198,7 @@ impl RecordWalk {
     }
 
     pub(super) fn step(&mut self) -> io::Result<RecordStep<'_>> {
+        self.large_record = Bytes::new();
         let offset = self.offset();
         if offset >= self.end {
             return Ok(RecordStep::End);
@@ -200,6 +208,9 @@ impl RecordWalk {
         }
         let header = self.buffer[self.at..].first_chunk().expect("it was filled up to that");
         let length = record::length(header);
+        if length > LARGE_RECORD_BYTES {
+            return self.large_step(offset, offset + length as u64);
+        }
         if !self.fill(length)? {
             return Ok(RecordStep::Broken);
         }
@@ -211,6 +222,18 @@ impl RecordWalk {
             }
             None => RecordStep::Broken,
         })
+    }
+
+    fn large_step(&mut self, offset: u64, end: u64) -> io::Result<RecordStep<'_>> {
+        if end > self.end {
+            return Ok(RecordStep::Broken);
+        }
+        self.large_record = self.segment.large_records.get_or_read(offset, || self.segment.read(offset, end))?;
+        let Some(record) = record::parse(&self.large_record, self.segment.salt) else { return Ok(RecordStep::Broken) };
+        self.buffer.clear();
+        self.start = end;
+        self.at = 0;
+        Ok(RecordStep::Record(offset, record))
     }
 
     /// Reads until the buffer has `wanted` bytes from here on; `false` if the walk ends before.

@@ -4,7 +4,7 @@
 //! they form one section together. Files are deleted one by one, each durably before the next, so that no power cut leaves
 //! a gap.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use super::segment::Segment;
 use super::{Committed, OpLog};
@@ -29,7 +29,7 @@ impl OpLog {
             for segment in &segments {
                 segment.delete().map_err(StorageError::File)?;
             }
-            let mut committed = self.committed.write().unwrap_or_else(PoisonError::into_inner);
+            let mut committed = self.committed.write();
             let Committed { segments: left, index, .. } = &mut *committed;
             for segment in segments {
                 left.remove(&segment.first);

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
@@ -34,7 +35,7 @@ impl Stack {
     /// Deploys the stack, or finds it running.
     fn up() -> Self {
         let name = setting("CAUSEWAY_TEST_SWARM");
-        let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let alone = ONE_AT_A_TIME.lock();
         let nodes = (0..NODES).map(|node| Api::new(setting(&format!("CAUSEWAY_PORT_{node}")).parse().unwrap()));
         let stack = Self { name, nodes: nodes.collect(), _alone: alone };
         stack.deploy_well(&[]);

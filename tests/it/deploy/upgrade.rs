@@ -12,12 +12,13 @@ mod unheard;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use causeway::format::identity;
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -280,7 +281,7 @@ impl Ledger {
     }
 
     fn acknowledged(&self) -> BTreeMap<String, String> {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.acknowledged.lock().clone()
     }
 
     /// Waits until every node has acknowledged more writes.
@@ -320,7 +321,7 @@ impl Ledger {
         let is_written = matches!(outcome, Outcome::Written { .. });
         self.recorder.request(sent, outcome);
         is_written.then(|| {
-            let mut acknowledged = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut acknowledged = self.acknowledged.lock();
             acknowledged.insert(key.to_owned(), value.to_string());
             value.to_string()
         })

@@ -9,7 +9,7 @@ use super::{RedisNode, SHORT_LOG_BYTES, cluster, heal_by_state_transfer};
 use crate::support::tokens::{self, issue};
 use crate::support::until;
 
-async fn until_blocked(client: &mut Client, count: usize) {
+pub(super) async fn until_blocked(client: &mut Client, count: usize) {
     let is_right = async || (info(client, "INFO clients")["blocked_clients"] == count.to_string()).then_some(());
     until(is_right, async || format!("not {count} clients are blocked")).await;
 }

@@ -59,10 +59,10 @@ async fn counters_sum_and_hashes_merge() {
     there.call("HSET cart egg 6 tea 3; HSET emptied new 2; HDEL both b");
     let replies = json!([["111", "12", "2"], 9_000_000_000_u64]);
     expect_everywhere(&cluster, ports, "MGET visits plain rate; EXPIRETIME rate", replies).await;
-    let replies = json!([["egg", "6", "jam", "2", "tea", "3"], ["new", "2"], -1, 0]);
+    let replies = json!([["tea", "3", "egg", "6", "jam", "2"], ["new", "2"], -1, 0]);
     expect_everywhere(&cluster, ports, "HGETALL cart; HGETALL emptied; TTL emptied; EXISTS both", replies).await;
     there.call("HSET cart milk 4; HSET emptied more 3; HSET both c 1");
-    let replies = json!([["6", "2", "4", "3"], -1, ["c"]]);
+    let replies = json!([["3", "6", "2", "4"], -1, ["c"]]);
     expect_everywhere(&cluster, ports, "HVALS cart; TTL emptied; HKEYS both", replies).await;
 }
 

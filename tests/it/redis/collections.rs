@@ -121,7 +121,7 @@ async fn large_delete_hides_at_once_and_keeps_later_writes() {
 
     let reads = "HGETALL h; HLEN h; SMEMBERS s; SCARD s";
     let members = ["later", "name00000", "name11999"];
-    let replies = json!([["later", "1", "name00000", "2", "name11999", "5"], 3, members, 3]);
+    let replies = json!([["name00000", "2", "name11999", "5", "later", "1"], 3, members, 3]);
     expect_everywhere(&cluster, ports, reads, replies.clone()).await;
     for launch in &cluster.launches {
         until_few_records(launch.port).await;
@@ -155,7 +155,9 @@ async fn scans_return_each_element_once_page_by_page() {
                 // A pool may continue on another connection, and a program may delete what it finds.
                 let page = node.client().call(&format!("{scan} {cursor} MATCH {pattern} COUNT 100"));
                 let names = Vec::from_iter(strings(&page[1]).into_iter().step_by(step));
-                assert!(names.len() <= 128 && pages < 20, "{scan}: {} names on page {pages}", names.len());
+                // The rest comes at once when the collection has become small.
+                let most = if page[0] == "0" { 512 } else { 100 };
+                assert!(names.len() <= most && pages < 20, "{scan}: {} names on page {pages}", names.len());
                 if removes && !names.is_empty() {
                     node.client().call(&format!("{remove} {}", names.join(" ")));
                 }

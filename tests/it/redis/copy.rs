@@ -76,6 +76,7 @@ async fn all_types_go_there_and_back_twice() {
     }
     assert_eq!(contents(&back)[1..], [json!(END), json!(END), json!("+OK"), json!(END)]);
     assert_eq!(node.client().call("INCR n"), -6);
+    assert_eq!(back.client().call("HKEYS hash"), json!(["f", ""]));
 }
 
 #[tokio::test]

@@ -1,9 +1,12 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
+mod connections;
 mod events;
+mod key_positions;
 mod libraries;
 mod pubsub;
 mod scripts;
+mod small_collections;
 
 use std::collections::BTreeSet;
 
@@ -67,7 +70,7 @@ fn without_negative_zero(reply: &Value) -> Value {
     }
 }
 
-/// Removes from a reply what Redis does not promise.
+/// Removes from a reply what Redis does not promise. These collections may outgrow their order; see [`small_collections`].
 fn normalized(command: &str, reply: &Value) -> Value {
     let name = name_of(command);
     let reply =
@@ -153,24 +156,11 @@ async fn random_commands_get_the_replies_of_redis() {
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions and scripts have tests of their own.
+    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel"]);
-}
-
-#[tokio::test]
-#[ignore = "needs redis-server 7.0"]
-async fn commands_have_the_arity_and_the_key_positions_of_redis() {
-    let servers = Servers::start().await;
-    let [mut node, mut redis] = servers.clients();
-    let all = node.call("COMMAND");
-    assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
-    for ours in all.as_array().unwrap().iter().filter(|ours| ours[0] != "sentinel") {
-        let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
-        assert_eq!([0, 1, 3, 4, 5].map(|at| &ours[at]), [0, 1, 3, 4, 5].map(|at| &theirs[at]));
-    }
+    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel", "slowlog"]);
 }
 
 #[tokio::test]

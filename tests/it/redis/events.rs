@@ -20,7 +20,7 @@ pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
     ("SET a 1", "set a", None),
     ("SET a 2 NX", "", None),
     ("SET a 2 EX 1000", "set a, expire a", None),
-    ("SET a 2 EX 1000", "expire a", Some("set a, expire a")),
+    ("SET a 2 EX 1000", "set a, expire a", None),
     ("SET a 3 KEEPTTL", "set a", None),
     ("INCR a", "incrby a", None),
     ("DECRBY a 0", "incrby a", None),
@@ -32,15 +32,15 @@ pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
     ("INCRBYFLOAT a 0.5", "incrbyfloat a", None),
     ("INCRBYFLOAT a 0.5", "incrbyfloat a", None),
     ("INCR a", "incrby a", None),
-    ("INCRBYFLOAT a 1e20", "set a", Some("incrbyfloat a")),
-    ("APPEND a x", "set a", Some("append a")),
-    ("SETRANGE a 1 x", "set a", Some("setrange a")),
+    ("INCRBYFLOAT a 1e20", "incrbyfloat a", None),
+    ("APPEND a x", "append a", None),
+    ("SETRANGE a 1 x", "setrange a", None),
     ("GETEX a EX 1000", "expire a", None),
-    ("RENAME a b", "del a, new b, set b, expire b", Some("new b, rename_from a, rename_to b")),
+    ("RENAME a b", "rename_from a, new b, rename_to b", Some("new b, rename_from a, rename_to b")),
     ("EXPIRE b -1", "del b", None),
     ("DEL a b", "", None),
     ("EXPIRE a 1000", "", None),
-    ("MSET b 1 a 1", "new a, set a, new b, set b", Some("new b, set b, new a, set a")),
+    ("MSET b 1 a 1", "new b, set b, new a, set a", None),
     ("GETDEL a", "del a", None),
     ("UNLINK b", "del b", None),
     ("INCR n", "new n, incrby n", None),
@@ -58,14 +58,14 @@ pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
     ("HDEL h a b", "hdel h", None),
     ("HDEL h a", "", None),
     ("PERSIST h", "persist h", None),
-    ("HDEL h c d", "del h", Some("hdel h, del h")),
+    ("HDEL h c d", "hdel h, del h", None),
     ("SADD s a b c", "new s, sadd s", None),
     ("SADD s a", "", None),
     ("SREM s a", "srem s", None),
     ("SREM s a", "", None),
     ("SMOVE s t b", "srem s, new t, sadd t", None),
-    ("SUNIONSTORE u s t", "new u, sadd u", Some("new u, sunionstore u")),
-    ("SPOP u", "srem u", Some("spop u")),
+    ("SUNIONSTORE u s t", "new u, sunionstore u", None),
+    ("SPOP u", "spop u", None),
     ("SET u 1", "set u", None),
     ("DEL s t", "del s, del t", None),
     ("RPUSH l a b c d e", "new l, rpush l", None),
@@ -78,17 +78,42 @@ pub(super) const CASES: &[(&str, &str, Option<&str>)] = &[
     ("MULTI; LPUSH l i; LTRIM l 0 2; EXEC", "lpush l, ltrim l", None),
     ("LTRIM l 0 9", "", Some("ltrim l")),
     ("LMOVE l m LEFT RIGHT", "lpop l, new m, rpush m", Some("new m, rpush m, lpop l")),
-    ("LPOP m", "del m", Some("lpop m, del m")),
+    ("LPOP m", "lpop m, del m", None),
     ("ZADD z 1 a 2 b 3 c 4 d 5 e", "new z, zadd z", None),
-    ("ZADD z 1 a", "zadd z", Some("")),
+    ("ZADD z 1 a", "", None),
     ("ZADD z GT 0 a", "", None),
     ("ZINCRBY z 0.5 a", "zincr z", None),
     ("ZPOPMIN z", "zpopmin z", None),
     ("ZPOPMAX z", "zpopmax z", None),
     ("ZREM z b", "zrem z", None),
-    ("ZREMRANGEBYSCORE z 0 3", "zrem z", Some("zremrangebyscore z")),
+    ("ZREMRANGEBYSCORE z 0 3", "zremrangebyscore z", None),
     ("DEL l z", "del l, del z", None),
-    ("FLUSHDB", "del u", Some("")),
+    ("SETEX b 1000 up", "new b, set b, expire b", None),
+    ("SETEX b 1000 up", "set b, expire b", None),
+    ("EVAL redis.call('PSETEX','b',1000000,'up') 0", "set b, expire b", None),
+    ("COPY b a", "new a, copy_to a", None),
+    ("RENAME b a", "rename_from b, rename_to a", Some("new a, rename_from b, rename_to a")),
+    ("MULTI; SET a 1; APPEND a 2; EXEC", "set a", Some("set a, append a")),
+    ("MOVE a 1", "move_from a", None),
+    ("SELECT 1; MOVE a 0; SELECT 0", "new a, move_to a", None),
+    ("HINCRBYFLOAT h a 1e20", "new h, hincrbyfloat h", None),
+    ("SADD s a b", "new s, sadd s", None),
+    ("SINTERSTORE t s", "new t, sinterstore t", None),
+    ("SDIFFSTORE t s", "sdiffstore t", None),
+    ("SDIFFSTORE t s s", "del t", None),
+    ("ZUNIONSTORE z 1 s", "new z, zunionstore z", None),
+    ("ZINTERSTORE z 1 s", "zinterstore z", None),
+    ("ZDIFFSTORE z 1 s", "zdiffstore z", None),
+    ("ZRANGESTORE y z 0 -1", "new y, zrangestore y", None),
+    ("ZINCRBY z 0 a", "", None),
+    ("ZADD z 1 a 2 b", "zadd z", None),
+    ("ZREMRANGEBYRANK z 0 0", "zremrangebyrank z", None),
+    ("ZPOPMAX z", "zpopmax z, del z", None),
+    ("ZREMRANGEBYLEX y - +", "zremrangebylex y, del y", None),
+    ("SPOP s 2", "spop s, del s", None),
+    ("RPUSH l a b", "new l, rpush l", None),
+    ("LTRIM l 1 0", "ltrim l, del l", None),
+    ("FLUSHDB", "", None),
 ];
 
 /// A subscriber to all events of database 0, and a client of the same server.
@@ -129,12 +154,15 @@ impl Listener {
     }
 }
 
-#[tokio::test]
-async fn events_name_the_effect_of_commands() {
-    let node = RedisNode::start(&ALL_EVENTS).await;
-    let mut listener = Listener::connect(node.port);
+#[tokio::test(flavor = "multi_thread")]
+async fn each_node_has_the_events_of_each_command() {
+    let (_cluster, ports) = cluster(&ALL_EVENTS).await;
+    let [mut listener, mut peers @ ..] = ports.map(Listener::connect);
     for (commands, events, _) in CASES {
         assert_eq!(listener.events_of(commands), *events, "{commands}");
+        for peer in &mut peers {
+            assert_eq!(peer.until_message(), *events, "{commands}, at a peer");
+        }
     }
 }
 
@@ -153,14 +181,18 @@ async fn each_change_by_random_commands_has_an_event() {
     let (mut generator, mut known) = (Generator::new(Random::seed("events")), BTreeSet::new());
     let mut before = read(&mut listener.client);
     for _ in 0..600 {
-        let commands = generator.commands().join("; ") + "; RESET";
+        let mut commands = generator.commands();
+        // A flush has no events.
+        commands.retain(|command| !command.to_lowercase().starts_with("flush"));
+        commands.push("RESET".into());
+        let commands = commands.join("; ");
         writer.pipeline(&commands);
         let (events, after) = (listener.events_of("PING"), read(&mut listener.client));
         let events = Vec::from_iter(events.split(", ").filter_map(|event| event.split_once(' ')));
         for (event, key) in &events {
             let is_in_order = match *event {
                 "new" => known.insert(key.to_string()),
-                "del" => known.remove(*key),
+                "del" | "rename_from" | "move_from" => known.remove(*key),
                 _ => known.contains(*key),
             };
             assert!(is_in_order, "{commands}: {events:?}");

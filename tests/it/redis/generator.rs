@@ -112,6 +112,12 @@ impl Generator {
         commands
     }
 
+    /// Returns a command of one of these [forms](FORMS), with the right number of words.
+    pub(super) fn one_of(&mut self, forms: &str) -> String {
+        let form = self.choose(forms, ',');
+        self.expand(form)
+    }
+
     fn command(&mut self, forms: &str) -> String {
         let form = self.choose(forms, ',');
         let command = self.expand(form);

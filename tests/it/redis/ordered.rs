@@ -9,7 +9,7 @@ use super::client::{Client, strings};
 use super::{RedisNode, cluster, expect_everywhere};
 
 /// With this limit, one op removes about 400 elements.
-const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_REQUEST_BYTES", "65536"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];
+const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_RESULT_BYTES", "327680"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];
 const DOUBLE_POPS: &str = "causeway_double_pops_total";
 
 fn fill(client: &mut Client, elements: u64) {

@@ -1,5 +1,7 @@
 //! Lua scripts. `differential/scripts.rs` compares their conversions and errors with those of Redis.
 
+mod cache;
+mod language;
 pub(super) mod libraries;
 mod limits;
 
@@ -22,7 +24,7 @@ impl Client {
 
     /// Returns the command that runs the script, for a pipeline.
     #[track_caller]
-    fn loaded(&mut self, source: &str) -> String {
+    pub(super) fn loaded(&mut self, source: &str) -> String {
         let sha = self.ask(&[b"SCRIPT", b"LOAD", source.as_bytes()]);
         assert!(sha.as_str().is_some_and(|sha| sha.len() == 40), "{sha}");
         format!("EVALSHA {} 0", sha.as_str().unwrap())
@@ -139,14 +141,15 @@ async fn a_script_leaves_nothing_for_the_next_and_reaches_nothing_outside() {
         walk(_G) walk(getmetatable('')) walk(getmetatable(cjson.null))
         return {tables >= 10, writable}";
     assert_eq!(client.script(walk), json!([1, 0]));
-    for name in
-        ["os", "io", "debug", "require", "load", "loadstring", "dofile", "getfenv", "setfenv", "newproxy", "print"]
-    {
+    for name in ["os", "io", "debug", "require", "dofile", "getfenv", "setfenv", "newproxy", "print"] {
         assert_error(&client.script(&format!("return {name}")), "nonexistent global variable");
     }
     for bytecode in ["\x1bLuaQ\0\x01\x04", "\x06\x03\0\0\x01\x01"] {
         assert_error(&client.script(bytecode), "Error compiling script");
+        assert_eq!(client.ask(&[b"EVAL", b"return type(loadstring(ARGV[1]))", b"0", bytecode.as_bytes()]), "nil");
     }
+    assert_error(&client.script("loadstring('return debug')()"), "nonexistent global variable");
+    assert_error(&client.script("loadstring('mark = 1')()"), "readonly table");
     let changes = client.loaded("redis.setresp(3) redis.call('SELECT', 1) redis.call('SET', 'a', 1) ARGV[1] = 1");
     let looks = client.loaded("return {type(redis.call('GET', 'a')), #ARGV}");
     assert_eq!(client.call(&format!("MULTI; {changes}; {looks}; GET a; EXEC")), json!([null, ["boolean", 0], null]));

@@ -61,7 +61,8 @@ async fn a_command_or_a_transaction_takes_100_000_keys() {
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
     client.call(&format!("MSET{}", each("", " v")));
     assert_eq!(client.call(&format!("DEL{}", each("", ""))), KEYS);
-    client.expect_error(&format!("DEL k{}", each("", "")), "CAUSEWAY_MAX_ENTRIES");
+    assert_eq!(client.call(&format!("DEL{}", " k".repeat(250_000))), 0);
+    client.expect_error(&format!("DEL{}", " k".repeat(250_001)), "CAUSEWAY_MAX_ENTRIES");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,6 +37,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 /// The layers of `types`. Each may import only earlier ones.
 const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
 
+/// The documented names at the top of lsm-tree that the engine uses.
+const LSM_TREE_API: &str = "AbstractTree AnyTree Cache Config DescriptorTable Error Guard Result SeqNo \
+                            SequenceNumberCounter UserKey UserValue ValueType compaction config";
+
 /// Code that is allowed only in tests.
 const NOWHERE: &[&str] = &[".unwrap()", "todo!", "unimplemented!", "dbg!", "unsafe "];
 
@@ -271,6 +275,25 @@ fn layers_of_types_import_only_earlier_ones() {
 }
 
 #[test]
+fn only_the_engine_imports_lsm_tree_and_lists_its_hidden_api() {
+    let (listed, _) = include_str!("../../../src/storage/disk/engine/mod.rs").split_once("\n\n").unwrap();
+    let is_known = |name: &String| {
+        LSM_TREE_API.split(' ').any(|public| public == name)
+            || ["`", "::"].iter().any(|end| listed.contains(&format!("`{name}{end}")))
+    };
+    let mut problems = Vec::new();
+    for source in sources().iter().filter(|source| source.module.is_some()) {
+        if !source.path.starts_with("src/storage/disk/engine") {
+            problems.extend(lines_with(source, &["lsm_tree::"]));
+        }
+        let names = imported(&source.code().join("\n").replace("crate::", "").replace("lsm_tree::", "crate::"));
+        let unknown = names.iter().filter(|name| !is_known(name));
+        problems.extend(unknown.map(|name| source.problem(0, &format!("engine/mod.rs does not list {name}"))));
+    }
+    assert_none(problems);
+}
+
+#[test]
 fn no_two_types_share_a_name() {
     let mut names = BTreeSet::new();
     let mut problems = Vec::new();
@@ -289,7 +312,8 @@ fn no_two_types_share_a_name() {
 fn no_todos_or_unexplained_panics() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
-        let is_allowed = |word: &&str| *word == "unsafe " && source.path.ends_with("scripts/steps.rs");
+        let calls_luau = ["scripts/steps.rs", "libraries/stack.rs"].iter().any(|file| source.path.ends_with(file));
+        let is_allowed = |word: &&str| *word == "unsafe " && calls_luau;
         problems.extend(lines_with(source, &Vec::from_iter(NOWHERE.iter().copied().filter(|word| !is_allowed(word)))));
         let unfinished = ["TODO", "FIXME", "XXX"];
         let lines =

@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use std::io::BufWriter;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use causeway::causality::{self, VersionVector};
@@ -17,6 +17,7 @@ use causeway_checker::history::{
     Call, Context, Detail, Dot, Event, Final, Key, Micros, NodeEvent, NodeId, Origin, Outcome, Refusal, Request, Shown,
     State, Value, What,
 };
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -64,13 +65,13 @@ impl Recorder {
 
     /// Reads the time under the lock, so that events are ordered by time.
     fn push(&self, event: impl FnOnce(Micros) -> Event) {
-        let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.events.lock();
         let event = event(self.now());
         events.push(event);
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.events.lock().len()
     }
 
     /// Waits until all nodes hold the same data and have nothing to send, then records their final states.
@@ -97,7 +98,7 @@ impl Recorder {
     /// Returns how often each outcome occurred.
     pub(crate) fn outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
-        for event in self.events.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for event in self.events.lock().iter() {
             let Event::Request(request) = event else { continue };
             let name = match &request.outcome {
                 Outcome::Read { .. } => "read".to_owned(),
@@ -113,7 +114,7 @@ impl Recorder {
     /// Returns the acknowledged writes: dot → key → value, `None` for a delete.
     pub(crate) fn written(&self) -> BTreeMap<causality::Dot, BTreeMap<String, Option<String>>> {
         let mut written = BTreeMap::new();
-        for event in self.events.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for event in self.events.lock().iter() {
             let Event::Request(Request { call, outcome: Outcome::Written { dot, .. }, .. }) = event else { continue };
             let Call::Write { value, keys, deletes, .. } = call else { continue };
             let values = keys.iter().map(|key| (key.to_string(), Some(value.to_string())));
@@ -126,7 +127,7 @@ impl Recorder {
     }
 
     pub(crate) fn report(&self) -> Report {
-        causeway_checker::check(&self.events.lock().unwrap_or_else(PoisonError::into_inner))
+        causeway_checker::check(&self.events.lock())
     }
 
     /// Panics if the history violates a guarantee. The message names the file with the history.
@@ -147,7 +148,7 @@ impl Recorder {
         let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         fs::create_dir_all(&directory).unwrap();
         let path = directory.join(format!("history-{name}-{}.jsonl", std::process::id()));
-        let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = self.events.lock();
         causeway_checker::history::write(&events, BufWriter::new(File::create(&path).unwrap())).unwrap();
         path
     }

@@ -1,10 +1,11 @@
 //! Client sessions that read and write in all supported ways and record what they see.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use causeway_checker::history::{Call, Key, NodeId, Outcome, Refusal, Replaces, Resolve};
+use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Map, Value as Json, json};
 use tokio::task::JoinHandle;
@@ -105,7 +106,7 @@ impl Session {
     /// Remembers a context, and sometimes passes it to other sessions.
     fn keep(&mut self, carried: Carried) {
         if self.random.percent(20) {
-            let mut board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut board = self.board.lock();
             push_bounded(&mut board, carried.clone());
         }
         push_bounded(&mut self.seen, carried);
@@ -116,7 +117,7 @@ impl Session {
         match self.random.below(10) {
             0 => self.random.pick(&self.seen).cloned(),
             1 => {
-                let board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
+                let board = self.board.lock();
                 self.random.pick(&board).cloned()
             }
             _ => self.seen.last().cloned(),

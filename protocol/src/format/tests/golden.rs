@@ -7,6 +7,7 @@ use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
 use super::examples_of_floats as floats;
 use super::examples_of_protocol_4 as new;
+use super::examples_of_protocol_5 as fifth;
 use super::examples_of_removals as removals;
 use super::state_transfer::write_chunk;
 use crate::causality::CausalContext;
@@ -59,6 +60,8 @@ golden!(
     siblings::decode
 );
 golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), op::encode, op::decode);
+golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
+golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);

@@ -7,6 +7,7 @@ mod context;
 mod examples;
 mod examples_of_floats;
 mod examples_of_protocol_4;
+mod examples_of_protocol_5;
 mod examples_of_removals;
 mod golden;
 mod state_transfer;

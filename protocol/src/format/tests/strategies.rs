@@ -84,12 +84,12 @@ fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
         total,
         at: WallMs(at),
     });
-    let meta = (any::<([u64; 3], bool)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
+    let meta = (any::<([u64; 3], bool, Option<u64>)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
     option::weighted(
         0.1,
-        meta.prop_map(|(([since, written, over], is_apart), resets, name)| {
+        meta.prop_map(|(([since, written, over], is_apart, ordinal), resets, name)| {
             let (since, written, name, over) = (WallMs(since), WallMs(written), name.map(Into::into), Hlc(over));
-            Arc::new(Meta { since, written, resets, name, is_apart, over })
+            Arc::new(Meta { since, written, resets, name, is_apart, over, ordinal: ordinal.unwrap_or(0) })
         }),
     )
 }
@@ -196,6 +196,7 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
                 meta,
                 elements,
                 removals: removals.take().into_iter().collect(),
+                cause: crate::types::KeyCause::of_number(hlc as u8),
             }
         });
         let op = Op { parents, deps, trace, idempotency_key, ..Op::new(dot, Hlc(hlc), entries.collect()) };

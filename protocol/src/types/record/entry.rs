@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::address::{End, Key, Name};
 use super::data_type::{CollectionType, MinProtocol};
 use super::expiry::Expiry;
+use super::key_cause::KeyCause;
 use super::meta::Meta;
 use super::value::Value;
 use crate::causality::{Dot, SeenOps};
@@ -14,6 +15,7 @@ use crate::causality::{Dot, SeenOps};
 const ENTRY_BYTES: usize = 64;
 const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
+const ORDINAL_BYTES: usize = 9;
 const RESET_BYTES: usize = 72;
 const PART_BYTES: usize = 88;
 const DOT_BYTES: usize = 24;
@@ -35,6 +37,7 @@ pub struct Entry {
     pub elements: Vec<ElementEntry>,
     /// At most one for each type.
     pub removals: Vec<BulkRemoval>,
+    pub cause: Option<KeyCause>,
 }
 
 /// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
@@ -110,6 +113,7 @@ impl Entry {
             meta: None,
             elements: Vec::new(),
             removals: Vec::new(),
+            cause: None,
         }
     }
 
@@ -158,7 +162,7 @@ impl Entry {
     }
 
     pub fn min_protocol(&self) -> MinProtocol {
-        if !self.removals.is_empty() {
+        if !self.removals.is_empty() || self.cause.is_some() {
             return MinProtocol::V5;
         }
         let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
@@ -175,8 +179,10 @@ impl Entry {
 }
 
 fn sibling_bytes(value: Option<&Value>, meta: Option<&Meta>) -> usize {
-    let of_meta =
-        |meta: &Meta| META_BYTES + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len();
+    let of_meta = |meta: &Meta| {
+        let ordinal = if meta.ordinal > 0 { ORDINAL_BYTES } else { 0 };
+        META_BYTES + ordinal + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len()
+    };
     let of_value = if let Some(Value::Part(_)) = value { PART_BYTES } else { value.map_or(0, Value::stored_bytes) };
     of_value + meta.map_or(0, of_meta)
 }

@@ -20,10 +20,20 @@ pub struct Meta {
     pub is_apart: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
+    /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that were
+    /// added before protocol 5 have 0.
+    pub ordinal: u64,
 }
 
-pub(super) static NO_META: Meta =
-    Meta { since: WallMs(0), written: WallMs(0), resets: Vec::new(), name: None, is_apart: false, over: Hlc(0) };
+pub(super) static NO_META: Meta = Meta {
+    since: WallMs(0),
+    written: WallMs(0),
+    resets: Vec::new(),
+    name: None,
+    is_apart: false,
+    over: Hlc(0),
+    ordinal: 0,
+};
 
 impl Meta {
     /// Returns the form in which siblings have it: `None` if it says nothing.
@@ -32,7 +42,8 @@ impl Meta {
     }
 
     pub(super) fn min_protocol(&self) -> MinProtocol {
-        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(MinProtocol::V4, MinProtocol::max)
+        let of_ordinal = if self.ordinal > 0 { MinProtocol::V5 } else { MinProtocol::V4 };
+        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(of_ordinal, MinProtocol::max)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -40,11 +51,14 @@ impl Meta {
     }
 
     pub(crate) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
-        let Self { since, written, resets, name, is_apart, over } = self;
+        let Self { since, written, resets, name, is_apart, over, ordinal } = self;
         field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
         field(name.as_deref().unwrap_or_default());
         for Reset { part, run, total, at } in resets {
             field(format!("{part} {run} {total} {}", at.0).as_bytes());
+        }
+        if *ordinal > 0 {
+            field(&ordinal.to_be_bytes());
         }
     }
 }

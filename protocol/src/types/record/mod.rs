@@ -2,10 +2,12 @@
 //! [`Entry`] depends neither on what a value means nor on a clock.
 
 mod address;
+mod block_counts;
 mod bulk_removal;
 mod data_type;
 mod entry;
 mod expiry;
+mod key_cause;
 pub mod key_name;
 mod legacy;
 mod message;
@@ -20,11 +22,14 @@ mod tally;
 mod value;
 
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
+pub(crate) use block_counts::MixedMembers;
+pub use block_counts::{BlockCounts, BlockCut};
 pub use bulk_removal::RemovalMask;
 pub use data_type::{CollectionType, DataType, MinProtocol};
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry};
 pub(super) use expiry::MIN_GRACE_MS;
 pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
+pub use key_cause::KeyCause;
 pub use legacy::{Field, LegacyValue, MARK_TTL_MS, Map};
 pub use message::Message;
 pub use meta::Meta;

@@ -1,8 +1,10 @@
 //! Reading records, wherever they are kept.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use super::address::{Name, NameRange};
+use super::block_counts::BlockCounts;
 use super::data_type::CollectionType;
 use super::siblings::Siblings;
 use super::string::StringDigest;
@@ -55,6 +57,11 @@ pub trait KeyStates {
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
+
+    /// Returns the counts of a list or a sorted set, if the store has them. Without them, a read by rank walks from an end.
+    fn block_counts(&self, _key: &str, _kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        Ok(None)
+    }
 
     /// Iterates over at least the records to which `need` applies: in any order, and some more than once. A store with an index
     /// reads few others.

@@ -2,7 +2,7 @@
 
 use super::node::{KEY, TestNode, pair};
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
-use crate::types::{End, EventFlags, ExpiryChange, KeyTransition, Keyspace, KeyspaceError, Score, Ttl};
+use crate::types::{End, EventFlags, ExpiryChange, KeyTransition, Keyspace, KeyspaceError, MinProtocol, Score, Ttl};
 
 /// Runs commands as one op, and returns the names of its events.
 fn events<T>(
@@ -14,7 +14,8 @@ fn events<T>(
     let new = &node.records;
     let old_end = Some(old.key.last_end(KEY, &old).unwrap()).filter(|end| *end > node.time);
     let after = new.key.shown_before(new.key.last_end(KEY, new).unwrap(), KEY, new).unwrap();
-    let transition = KeyTransition { dot: op.dot, hlc: op.hlc, entry: &op.entries[0], old_end, after };
+    let transition =
+        KeyTransition { dot: op.dot, hlc: op.hlc, entry: &op.entries[0], old_end, after, keeps_scores: false };
     let events = transition.events(|end| old.key.shown_before(end, KEY, &old)).unwrap();
     events.iter().map(|event| event.name).collect()
 }
@@ -29,6 +30,18 @@ fn strings_and_counters_have_the_events_of_redis() {
     assert_eq!(events(node, |keys| keys.set(KEY, b"b", ExpiryChange::UNLIMITED)), ["set"]);
     assert_eq!(events(node, |keys| keys.delete(KEY)), ["del"]);
     assert_eq!(events(node, |keys| keys.raise_float(KEY, None, b"0.5")), ["new", "incrbyfloat"]);
+}
+
+#[test]
+fn heartbeat_stays_a_touch_and_has_a_cause_only_in_protocol_5() {
+    for (protocol, expected) in [(MinProtocol::V4, &["expire"][..]), (MinProtocol::V5, &["set", "expire"])] {
+        let [node, _] = &mut pair();
+        node.replica.set_writable(protocol);
+        let heartbeat = |keys: &mut Keyspace<'_>| keys.set(KEY, b"up", ExpiryChange::Set(Ttl::Millis(50)));
+        node.run(heartbeat);
+        assert_eq!(events(node, heartbeat), expected);
+        assert!(node.log[1].entries[0].is_touch() && node.log[1].min_protocol() <= protocol);
+    }
 }
 
 #[test]

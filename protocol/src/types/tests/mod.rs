@@ -8,5 +8,6 @@ mod garbage;
 mod legacy;
 mod node;
 mod records;
+mod redis_order;
 mod removals;
 mod transactions;

@@ -1,9 +1,12 @@
 //! The draft of a collection: its changed elements, which lie over the stored ones.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
 
-use crate::types::record::{Cause, CollectionType, End, KeyStates, Name, NameRange, join};
+use super::changed_runs::ChangedRuns;
+use crate::types::record::{BlockCounts, Cause, CollectionType, End, KeyStates, Name, NameRange, join};
 use crate::types::view::{Element, Walk};
 use crate::types::write::{ElementChange, ElementChanges, ListTrim};
 
@@ -17,35 +20,61 @@ pub(super) struct CollectionDraft {
     /// For each [`End`], the last element that was popped from it. No stored element before it is left unchanged, so many
     /// pops don't walk over the earlier ones.
     popped: [Option<Name>; 2],
+    runs: ChangedRuns,
+    /// The counts of the shown elements, once a command has needed them.
+    pub(super) counts: Cell<Option<Arc<BlockCounts>>>,
 }
 
 fn element(address: &Name, change: &ElementChange) -> Option<Element> {
-    Some(Element { value: change.value.clone()?, address: address.clone(), name: change.name.clone(), resets: 0 })
+    Some(Element {
+        value: change.value.clone()?,
+        address: address.clone(),
+        name: change.name.clone(),
+        resets: 0,
+        ordinal: change.ordinal,
+    })
 }
 
 fn bytes(change: &ElementChange) -> usize {
     ELEMENT_BYTES + change.name.len() + change.value.as_deref().unwrap_or_default().len()
 }
 
+fn count_change(counts: &mut BlockCounts, before: Option<Element>, after: Option<Element>) {
+    if let Some(after) = after {
+        counts.add(&after.ordered_address());
+    }
+    if let Some(before) = before {
+        counts.remove(&before.ordered_address());
+    }
+}
+
 impl CollectionDraft {
     pub(super) fn new(kind: CollectionType, max_value_bytes: usize) -> Self {
         let changes =
             ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0, max_value_bytes };
-        Self { changes, ordered: BTreeMap::new(), popped: [None, None] }
+        Self {
+            changes,
+            ordered: BTreeMap::new(),
+            popped: [None, None],
+            runs: ChangedRuns::default(),
+            counts: Cell::default(),
+        }
     }
 
     /// Iterates over the records in a range as the transaction sees them.
     pub(super) fn walk<'a>(&'a self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
-        let stored = self.walk_stored(key, records, range.clone());
         if range.is_ordered() {
+            let key = key.to_owned();
+            let read = move |part| self.walk_stored(&key, records, part);
+            let stored =
+                self.runs.walk(range.clone(), read, |element| !self.changes.elements.contains_key(&element.address));
             let written = range.select(&self.ordered).map(|(address, element)| (address.clone(), element));
             return Box::new(join(stored, written, range.is_reverse).map(|joined| {
                 let (address, stored, written) = joined?;
-                let unchanged =
-                    stored.flatten().filter(|element| !self.changes.elements.contains_key(&element.address));
-                Ok((address, written.cloned().or(unchanged)))
+                Ok((address, written.cloned().or(stored.flatten())))
             }));
         }
+        let stored = self.walk_stored(key, records, range.clone());
         let changed = range.select(&self.changes.elements).map(|(address, change)| (address.clone(), change));
         Box::new(join(stored, changed, range.is_reverse).map(|joined| {
             let (address, stored, change) = joined?;
@@ -69,6 +98,14 @@ impl CollectionDraft {
 
     pub(super) fn insert(&mut self, address: Name, change: ElementChange) {
         debug_assert_eq!(address.kind(), self.changes.kind);
+        if let Some(mut counts) = self.counts.take() {
+            let before = match self.changes.elements.get(&address) {
+                Some(earlier) => element(&address, earlier),
+                None => self.stored_element(&address, &change),
+            };
+            count_change(Arc::make_mut(&mut counts), before, element(&address, &change));
+            self.counts.set(Some(counts));
+        }
         let is_ordered = self.changes.kind.is_ordered();
         if let Some(earlier) = self.changes.elements.get(&address) {
             self.changes.bytes -= bytes(earlier);
@@ -80,7 +117,45 @@ impl CollectionDraft {
         if is_ordered && let Some(written) = element(&address, &change) {
             self.ordered.insert(written.ordered_address(), written);
         }
-        self.changes.elements.insert(address, change);
+        self.changes.elements.insert(address, change.into());
+    }
+
+    /// Returns the element that would be shown without a change. Only its place in the order is exact.
+    fn stored_element(&self, address: &Name, change: &ElementChange) -> Option<Element> {
+        let collection = self.changes.continued.as_ref().filter(|_| !self.has_trimmed(address))?;
+        let name = change.stored.long_name().unwrap_or(&change.name).clone();
+        Some(Element {
+            value: collection.value(&name, &change.stored)?,
+            address: address.clone(),
+            name,
+            resets: 0,
+            ordinal: 0,
+        })
+    }
+
+    /// Applies all changes to the counts of the stored elements.
+    pub(super) fn correct(&self, counts: &mut BlockCounts) {
+        if let Some(ListTrim { spared, .. }) = &self.changes.trim {
+            counts.forget(&NameRange::new(Bound::Unbounded, Bound::Excluded(spared.start().clone())));
+            counts.forget(&NameRange::new(Bound::Excluded(spared.end().clone()), Bound::Unbounded));
+        }
+        for (address, change) in &self.changes.elements {
+            count_change(counts, self.stored_element(address, change), element(address, change));
+        }
+    }
+
+    /// Returns the element at an end of a list, if the transaction has pushed it there. No stored element lies beyond it.
+    pub(super) fn pushed_at(&self, end: End) -> Option<&Element> {
+        let (address, element) = match end {
+            End::First => self.ordered.first_key_value(),
+            End::Last => self.ordered.last_key_value(),
+        }?;
+        (self.changes.elements.get(address)?.cause == Some(Cause::Push(end))).then_some(element)
+    }
+
+    /// Whether the transaction has written a value to a part of a list.
+    pub(super) fn has_written(&self, range: &NameRange, value: &[u8]) -> bool {
+        range.select(&self.ordered).any(|(_, element)| *element.value == *value)
     }
 
     /// Removes all elements of a list but the `count` that have the addresses `kept`.
@@ -104,10 +179,12 @@ impl CollectionDraft {
 
     /// Removes some of the elements that the transaction has written to a list.
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
+        // The caller removes stored elements, too.
+        self.counts.take();
         let removed: Vec<_> = self.ordered.keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
             let earlier = self.changes.elements[&address].clone();
-            self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..earlier });
+            self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..*earlier });
         }
     }
 

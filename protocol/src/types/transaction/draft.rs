@@ -1,6 +1,8 @@
 //! A key as the commands of a transaction see it.
 
+use super::causes::DraftSource;
 use super::collection_draft::CollectionDraft;
+use super::meter::OpSize;
 use crate::types::record::{DataType, Number};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ExpiryChange, Restart};
@@ -49,7 +51,8 @@ pub(super) struct Draft {
     pub(super) item: Option<Item>,
     pub(super) edit: Edit,
     /// What the draft adds to the size of the op.
-    pub(super) bytes: usize,
+    pub(super) size: OpSize,
+    pub(super) source: DraftSource,
 }
 
 /// What commands did to a key, besides changing its expiry.

@@ -6,8 +6,8 @@ use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings};
-use crate::types::view::{Collection, Element, ShownValue};
+use crate::types::record::{Cause, CollectionType, End, MinProtocol, Name, NameRange, Siblings, Unreadable};
+use crate::types::view::{Collection, Element, ShownValue, Walk};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
 pub(super) type Elements<'a> = Box<dyn Iterator<Item = Result<Element>> + 'a>;
@@ -28,6 +28,7 @@ pub(super) struct ElementSlot<'a> {
     /// What earlier commands of the transaction did to the element.
     pub(super) edit: Option<ElementEdit>,
     cause: Option<Cause>,
+    ordinal: u64,
 }
 
 /// What a command makes of an element.
@@ -90,7 +91,9 @@ impl Keyspace<'_> {
             stored = draft.changes.continued.as_ref().filter(|_| !draft.has_trimmed(&address));
         }
         let Some(collection) = stored else { return Ok(None) };
-        Ok(collection.get(key, self.records, name)?)
+        let value = collection.get(key, self.records, name)?;
+        self.step(value.as_deref().map_or(0, <[u8]>::len))?;
+        Ok(value)
     }
 
     /// Iterates over the elements in a range of this type.
@@ -98,14 +101,19 @@ impl Keyspace<'_> {
         let item = self.collection(key, kind)?;
         Ok(match (item.as_ref().and_then(Item::collection), self.edit_of(key)) {
             (None, _) => Box::new(std::iter::empty()),
-            (Some(_), Edit::Elements(draft)) => {
-                Box::new(draft.walk(key, self.records, range).filter_map(|record| match record {
-                    Ok((_, element)) => element.map(Ok),
-                    Err(error) => Some(Err(error.into())),
-                }))
-            }
-            (Some(stored), _) => Box::new(stored.elements(key, self.records, range).map(|element| Ok(element?))),
+            (Some(_), Edit::Elements(draft)) => Box::new(self.metered(draft.walk(key, self.records, range))),
+            (Some(stored), _) => Box::new(self.metered(stored.walk(key, self.records, range)).take(stored.most())),
         })
+    }
+
+    /// Iterates over the elements of a walk, and counts a step for each record, also for a hidden one.
+    fn metered<'w>(&'w self, walk: Walk<'w>) -> impl Iterator<Item = Result<Element>> + 'w {
+        let step = |record: Result<(Name, Option<Element>), Unreadable>| {
+            let (_, element) = record?;
+            self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
+            Ok(element)
+        };
+        walk.map(step).filter_map(Result::transpose)
     }
 
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
@@ -179,13 +187,14 @@ impl Keyspace<'_> {
             value: None,
             edit: None,
             cause: None,
+            ordinal: 0,
         };
         let draft = if let Edit::Elements(draft) = self.edit_of(key) { Some(draft) } else { None };
         if let Some(earlier) = draft.and_then(|draft| draft.changes.elements.get(&slot.address)) {
-            let ElementChange { name: other, stored, value, edit, cause } = earlier.clone();
+            let ElementChange { name: other, stored, value, edit, cause, ordinal } = ElementChange::clone(earlier);
             let is_taken = *other != *name && value.is_some();
             let value = value.filter(|_| !is_taken);
-            return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ..slot });
+            return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ordinal, ..slot });
         }
         let has_records = match &slot.continued {
             Some(collection) => collection.records > 0,
@@ -198,6 +207,7 @@ impl Keyspace<'_> {
             && !draft.is_some_and(|draft| draft.has_trimmed(&slot.address))
         {
             slot.value = collection.value(name, &slot.stored);
+            slot.ordinal = collection.ordinal(&slot.stored);
             let other = slot.stored.long_name().filter(|other| ***other != *name);
             slot.is_taken = other.is_some_and(|other| collection.value(other, &slot.stored).is_some());
         }
@@ -214,7 +224,7 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_element(&mut self, slot: ElementSlot<'_>, new: NewElement) -> Result<()> {
-        let ElementSlot { key, item, continued, name, address, mut stored, .. } = slot;
+        let ElementSlot { key, mut item, continued, name, address, mut stored, mut ordinal, .. } = slot;
         let NewElement { value, edit, mut cause } = new;
         let kind = address.kind();
         let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
@@ -231,8 +241,11 @@ impl Keyspace<'_> {
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) {
             stored = stored.outlined(|_| true);
         }
+        if growth > 0 && kind == CollectionType::Hash && self.op.writable >= MinProtocol::V5 {
+            ordinal = take_ordinal(&mut item);
+        }
         let mut draft = self.take_collection_draft(key, kind, continued);
-        draft.insert(address, ElementChange { name: name.into(), value, edit, cause, stored });
+        draft.insert(address, ElementChange { name: name.into(), value, edit, cause, ordinal, stored });
         self.put_collection_draft(key, item, draft, growth)
     }
 
@@ -279,7 +292,7 @@ impl Keyspace<'_> {
     pub fn elements_to_write(&self, key: &str, kind: CollectionType) -> Result<Vec<Element>> {
         let mut all = Vec::new();
         let mut bytes = 0;
-        for element in self.elements(key, kind, &NameRange::of(kind))? {
+        for element in self.elements_in_redis_order(key, kind)? {
             let element = element?;
             bytes += ELEMENT_BYTES + element.name.len() + element.value.len();
             self.check(Limit::OpBytes, bytes)?;
@@ -287,4 +300,13 @@ impl Keyspace<'_> {
         }
         Ok(all)
     }
+}
+
+/// Returns the ordinal for a new field of a hash, which begins here if the key has no value.
+fn take_ordinal(item: &mut Option<Item>) -> u64 {
+    let empty = || ShownValue::Collection(Collection::empty(CollectionType::Hash));
+    let item = item.get_or_insert_with(|| Item { value: empty(), expiry: ExpiryChange::UNLIMITED });
+    let ShownValue::Collection(hash) = &mut item.value else { unreachable!("the key's type was checked") };
+    hash.last_ordinal = hash.last_ordinal.saturating_add(1);
+    hash.last_ordinal
 }

@@ -2,12 +2,18 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
+use super::causes::in_order_of_commands;
+use super::collection_draft::ELEMENT_BYTES;
 use super::draft::{Draft, Edit, Item, Outline};
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
+use super::list_search::SearchedLists;
+use super::meter::{Meter, OpSize, Supervisor};
+use super::ranks::LastCounts;
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
-use crate::types::record::{Expiry, Key, KeyStates, Message, Siblings, Ttl, Value};
+use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl, Value};
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
@@ -33,12 +39,15 @@ pub struct Keyspace<'a> {
     pub(super) op: OpSettings,
     /// How many positions in lists the commands have taken.
     pub(super) positions: u32,
-    /// How many more elements of lists and sorted sets the commands may walk over.
-    pub(super) steps: Cell<u64>,
-    drafts: BTreeMap<Key, Draft>,
+    meter: Meter<'a>,
+    pub(super) drafts: BTreeMap<Key, Draft>,
+    /// That of the present command.
+    pub(super) cause: Option<KeyCause>,
+    pub(super) last_counts: LastCounts,
+    pub(super) searched: SearchedLists,
     messages: Vec<Message>,
     /// The size of the op that the drafts and the messages will become.
-    bytes: usize,
+    size: OpSize,
     /// How many records of elements the deleted keys have.
     deleted_records: u64,
     lookups: Cell<Lookups>,
@@ -53,10 +62,13 @@ impl<'a> Keyspace<'a> {
             now,
             op: OpSettings::default(),
             positions: 0,
-            steps: Cell::new(u64::MAX),
+            meter: Meter::default(),
+            last_counts: LastCounts::default(),
+            searched: SearchedLists::default(),
             drafts: BTreeMap::new(),
+            cause: None,
             messages: Vec::new(),
-            bytes: 0,
+            size: OpSize::default(),
             deleted_records: 0,
             lookups: Cell::default(),
         }
@@ -67,9 +79,18 @@ impl<'a> Keyspace<'a> {
         Self { op, ..self }
     }
 
-    /// Limits the elements of lists and sorted sets that the commands may walk over, for a thread that others wait for.
-    pub fn with_steps(self, steps: u64) -> Self {
-        Self { steps: steps.into(), ..self }
+    pub fn supervised_by(mut self, supervisor: &'a dyn Supervisor) -> Self {
+        self.meter.supervisor = Some(supervisor);
+        self
+    }
+
+    /// Counts a [step](super::meter) that reads so many bytes. The keyspace does that for all its own lookups and walks.
+    pub fn step(&self, bytes: usize) -> Result<()> {
+        self.meter.step(bytes)
+    }
+
+    pub fn steps(&self) -> u64 {
+        self.meter.steps()
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -81,8 +102,9 @@ impl<'a> Keyspace<'a> {
         self.limits
     }
 
-    pub fn changed_keys(&self) -> impl Iterator<Item = &Key> {
-        self.drafts.keys()
+    /// Iterates in order.
+    pub fn changed_keys(&self, from: Bound<&str>) -> impl Iterator<Item = &Key> {
+        self.drafts.range::<str, _>((from, Bound::Unbounded)).map(|(key, _)| key)
     }
 
     /// Whether the commands so far need no op.
@@ -97,19 +119,19 @@ impl<'a> Keyspace<'a> {
     /// Whether further commands should go into the next op.
     pub fn is_full(&self) -> bool {
         self.op_keys() >= FULL_KEYS.min(self.limits.op_keys)
-            || self.bytes > self.limits.op_bytes / 4
+            || self.size.bytes > self.limits.op_bytes / 16
             || self.deleted_records >= FULL_RECORDS
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Item>> {
         let stored = || self.item_of(key, &self.records.siblings(key)?);
-        Ok(self.looked_up(match self.drafts.get(key) {
+        self.looked_up(match self.drafts.get(key) {
             Some(Draft { item: Some(renewed), edit: Edit::Nothing, .. }) => {
                 stored()?.map(|item| Item { expiry: renewed.expiry, ..item })
             }
             Some(draft) => draft.item.clone(),
             None => stored()?,
-        }))
+        })
     }
 
     /// Like [`get`](Self::get), but reads no long string.
@@ -124,21 +146,22 @@ impl<'a> Keyspace<'a> {
 
     /// Like [`get`](Self::get), but a long string may be [blank](Siblings::blanked).
     pub(super) fn get_blanked(&self, key: &str) -> Result<Option<Item>> {
-        Ok(self.looked_up(match self.drafts.get(key) {
+        self.looked_up(match self.drafts.get(key) {
             Some(draft) => draft.item.clone(),
             None => self.item_of(key, &self.stored(key)?.blanked())?,
-        }))
+        })
     }
 
     /// Counts the result of a lookup.
-    fn looked_up<T>(&self, found: Option<T>) -> Option<T> {
+    fn looked_up(&self, found: Option<Item>) -> Result<Option<Item>> {
+        self.step(found.as_ref().filter(|item| item.is_string()).map_or(0, |item| item.value.size()))?;
         let mut lookups = self.lookups.get();
         match found {
             Some(_) => lookups.hits += 1,
             None => lookups.misses += 1,
         }
         self.lookups.set(lookups);
-        found
+        Ok(found)
     }
 
     /// Returns the lookups since the last call. A command may look one key up several times.
@@ -189,6 +212,7 @@ impl<'a> Keyspace<'a> {
             let string = ShownValue::String(value.bytes()[..].into());
             return self.draft(to, Some(Item { value: string, expiry }), Edit::Write);
         };
+        self.check_room_for(self.len(from, collection.kind)? as usize)?;
         let elements = self.elements_to_write(from, collection.kind)?;
         self.delete_stored(to)?;
         for element in elements {
@@ -251,14 +275,19 @@ impl<'a> Keyspace<'a> {
         if item.is_some() {
             self.check(Limit::KeyBytes, counted_bytes(key))?;
         }
-        let written = match (&edit, &item) {
-            (Edit::Elements(draft), _) => draft.changes.bytes,
-            (Edit::Nothing, _) | (_, None) => 0,
-            (_, Some(item)) => item.value.size(),
-        };
-        let draft = Draft { item, edit, bytes: key.len() + written };
-        self.bytes += draft.bytes;
-        self.bytes -= self.drafts.insert(key.into(), draft).map_or(0, |earlier| earlier.bytes);
+        let mut size = OpSize { bytes: key.len(), keys: 1, elements: 0 };
+        match (&edit, &item) {
+            (Edit::Elements(draft), _) => {
+                size.bytes += draft.changes.bytes;
+                size.elements = draft.changes.elements.len();
+            }
+            (Edit::Nothing, _) | (_, None) => {}
+            (_, Some(item)) => size.bytes += item.value.size(),
+        }
+        self.size += size;
+        if let Some(earlier) = self.drafts.insert(key.into(), Draft { item, edit, size, source: self.source_of(key) }) {
+            self.size -= earlier.size;
+        }
         self.check_op()
     }
 
@@ -266,14 +295,20 @@ impl<'a> Keyspace<'a> {
     pub fn publish(&mut self, message: Message) -> Result<()> {
         self.check(Limit::KeyBytes, message.channel.len())?;
         self.check(Limit::ValueBytes, message.payload.len())?;
-        self.bytes += message.channel.len() + message.payload.len();
+        self.size.bytes += message.channel.len() + message.payload.len();
         self.messages.push(message);
         self.check_op()
     }
 
     fn check_op(&self) -> Result<()> {
         self.check(Limit::OpKeys, self.op_keys())?;
-        self.check(Limit::OpBytes, self.bytes)
+        self.check(Limit::OpBytes, self.size.bytes)?;
+        self.meter.check_op(self.size)
+    }
+
+    /// Fails early if no op could write so many elements.
+    pub fn check_room_for(&self, elements: usize) -> Result<()> {
+        self.meter.check_op(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }
 
     /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).
@@ -283,14 +318,14 @@ impl<'a> Keyspace<'a> {
 
     pub fn into_changes(mut self) -> Result<Vec<(Key, Change)>> {
         let mut changes = Vec::with_capacity(self.drafts.len());
-        for (key, draft) in std::mem::take(&mut self.drafts) {
-            let change = self.change(&key, draft)?;
+        for (key, draft) in in_order_of_commands(std::mem::take(&mut self.drafts)) {
+            let change = self.change_with_cause(&key, draft)?;
             changes.push((key, change));
         }
         Ok(changes)
     }
 
-    fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
+    pub(super) fn change(&self, key: &str, Draft { item, edit, .. }: Draft) -> Result<Change> {
         Ok(match (edit, item) {
             (Edit::Elements(draft), item) => Change::Elements(draft.changes.into(), item.map(|item| item.expiry)),
             (_, None) => Change::Delete,

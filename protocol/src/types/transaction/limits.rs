@@ -11,12 +11,19 @@ pub enum KeyspaceError {
     /// With the value of the limit.
     OverLimit(Limit, usize),
     Unreadable(String),
-    /// The commands have used up their [steps](super::Keyspace::with_steps).
-    LongWalk,
+    Interrupted(Interruption),
     /// No position is left between two elements of a list.
     NoPosition,
     /// The collection has another element whose long name has the same address.
     NameCollision,
+}
+
+/// Why a [supervisor](super::Supervisor) has stopped a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    Steps,
+    Time,
+    Memory,
 }
 
 impl From<Unreadable> for KeyspaceError {

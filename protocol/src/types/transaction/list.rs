@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 
+use super::draft::Edit;
 use super::elements::NewElement;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
@@ -92,7 +93,10 @@ fn between(before: &[u8], after: &[u8], step: PathStep) -> Option<Vec<u8>> {
 
 impl Keyspace<'_> {
     pub fn push(&mut self, key: &str, end: End, value: &[u8]) -> Result<()> {
-        let outermost = self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?;
+        let outermost = match self.edit_of(key) {
+            Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Some(pushed.clone()),
+            _ => self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?,
+        };
         let position = self.next_step(end).beyond(outermost.as_ref(), end);
         self.put_at(key, &position, value, Some(Cause::Push(end)))
     }
@@ -135,23 +139,13 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Returns the addresses of the first and the last element with these ranks, by the shortest walk.
+    /// Returns the addresses of the first and the last element with these ranks.
     fn ends_of(&self, key: &str, ranks: Range<u64>) -> Result<Option<(Name, Name)>> {
-        let Range { start, end } = ranks;
-        let walks = if end.saturating_sub(start) > start.max(self.len(key, List)?.saturating_sub(end)) {
-            [start..start + 1, end - 1..end]
-        } else {
-            [ranks, 0..0]
-        };
-        let mut ends: Option<(Name, Name)> = None;
-        for walk in walks {
-            for element in self.ranked(key, List, walk)?.1 {
-                let address = element?.address;
-                let (first, last) = ends.unwrap_or_else(|| (address.clone(), address.clone()));
-                ends = Some((first.min(address.clone()), last.max(address)));
-            }
+        if ranks.is_empty() {
+            return Ok(None);
         }
-        Ok(ends)
+        let at = |rank| self.ranked(key, List, rank..rank + 1)?.1.next().transpose();
+        Ok(at(ranks.start)?.zip(at(ranks.end - 1)?).map(|(first, last)| (first.address, last.address)))
     }
 
     /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and

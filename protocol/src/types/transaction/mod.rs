@@ -4,6 +4,8 @@
 //! [`keyspace`] has the commands that work on all types, and [`elements`] those for all collections. The file of each type has
 //! its own.
 
+mod causes;
+mod changed_runs;
 mod collection_draft;
 mod counter;
 mod draft;
@@ -11,11 +13,17 @@ mod elements;
 mod keyspace;
 mod limits;
 mod list;
+mod list_search;
+mod meter;
+mod ranks;
+mod redis_order;
 mod sorted_set;
 mod span;
 mod string;
 
 pub use draft::{Item, Outline};
 pub use keyspace::{KeyVersion, Keyspace, Lookups};
-pub use limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings};
+pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings};
+pub use meter::{OpSize, Supervisor};
+pub use redis_order::{MAX_SORTED_ELEMENTS, sort_in_redis_order};
 pub use span::Span;

@@ -1,14 +1,14 @@
 //! Reading lists and sorted sets in order: by value, by rank, and from their ends.
 //!
-//! No node knows the rank of an element, because any peer may insert before it. So a read by rank walks from the nearer end.
+//! No record has the rank of its element, because any peer may insert before it. [`ranks`](super::ranks) finds it by local counts.
 
 use std::collections::VecDeque;
-use std::iter::Peekable;
+use std::iter::{self, Peekable};
 use std::ops::{Bound, Range};
 
 use super::elements::Elements;
 use super::keyspace::Keyspace;
-use super::limits::{KeyspaceError, Result};
+use super::limits::Result;
 use crate::types::record::CollectionType::{self, SortedSet};
 use crate::types::record::{End, Name, NameRange, Score};
 use crate::types::view::Element;
@@ -17,6 +17,9 @@ use crate::types::view::Element;
 /// sorted in memory. More stay in that order.
 const MAX_TIES: usize = 256;
 const MAX_TIE_BYTES: usize = 16 << 20;
+
+/// Walking over so many elements is quicker than asking the counts.
+const SHORT_WALK: u64 = 32;
 
 /// Consecutive elements of a list or a sorted set. The bounds are *sort keys*: the name, after the score if that counts.
 #[derive(Clone, Debug)]
@@ -70,7 +73,7 @@ impl Span {
         self.kind
     }
 
-    pub fn is_all(&self) -> bool {
+    fn is_all(&self) -> bool {
         self.start.is_empty() && self.end.is_none()
     }
 
@@ -81,6 +84,12 @@ impl Span {
             End::First => Self { start: key, ..self },
             End::Last => Self { end: Some(successor(&key)), ..self },
         }
+    }
+
+    /// Returns the addresses of the span, and whether no other element has one of them.
+    fn addresses(&self) -> (NameRange, bool) {
+        let whole = if self.is_by_score { NameRange::in_order(self.kind) } else { NameRange::of(self.kind) };
+        whole.between(&self.start, self.end.as_deref())
     }
 
     fn sort_key(&self, element: &Element) -> Vec<u8> {
@@ -143,26 +152,51 @@ impl Iterator for TieSorter<'_> {
     }
 }
 
+/// Returns the addresses of a member with a long name and of its ties.
+fn ties_of(member: &Element) -> NameRange {
+    let all = Span::all(SortedSet);
+    let (mut range, _) = all.ending_with(End::First, member).ending_with(End::Last, member).addresses();
+    // The name that is only their common beginning is not long.
+    if let Bound::Included(beginning) = range.start {
+        range.start = Bound::Excluded(beginning);
+    }
+    range
+}
+
+/// Unlike [`Iterator::skip`], it loses no error.
+fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
+    for element in elements.by_ref().take(count as usize) {
+        element?;
+    }
+    Ok(elements)
+}
+
 impl Keyspace<'_> {
-    /// Iterates over the elements of a span, from one end.
-    pub fn span(&self, key: &str, span: &Span, from: End) -> Result<Elements<'_>> {
-        let Span { kind, is_by_score, .. } = *span;
-        let whole = if is_by_score { NameRange::in_order(kind) } else { NameRange::of(kind) };
-        let (range, is_exact) = whole.read_from(from).between(&span.start, span.end.as_deref());
-        let step = |element| {
-            self.steps.set(self.steps.get().checked_sub(1).ok_or(KeyspaceError::LongWalk)?);
-            element
-        };
-        let mut elements: Elements<'_> = Box::new(self.elements(key, kind, &range)?.map(step));
+    /// Iterates over a range in the order that clients see. It must not begin among ties, unless these are `unsorted`.
+    fn in_order(
+        &self,
+        key: &str,
+        kind: CollectionType,
+        range: &NameRange,
+        unsorted: Option<Element>,
+    ) -> Result<Elements<'_>> {
+        let mut elements = self.elements(key, kind, range)?;
         if kind == SortedSet {
             elements = Box::new(TieSorter {
                 elements: elements.peekable(),
-                is_by_score,
+                is_by_score: range.is_by_score(),
                 is_reverse: range.is_reverse,
                 ready: VecDeque::new(),
-                unsorted: None,
+                unsorted,
             });
         }
+        Ok(elements)
+    }
+
+    /// Iterates over the elements of a span, from one end.
+    pub fn span(&self, key: &str, span: &Span, from: End) -> Result<Elements<'_>> {
+        let (range, is_exact) = span.addresses();
+        let elements = self.in_order(key, span.kind, &range.read_from(from), None)?;
         if is_exact {
             return Ok(elements);
         }
@@ -170,37 +204,129 @@ impl Keyspace<'_> {
         Ok(Box::new(elements.filter(move |element| element.as_ref().map_or(true, |element| span.contains(element)))))
     }
 
+    /// Like [`span`](Self::span), without the first `offset` elements.
+    pub fn span_after(&self, key: &str, span: &Span, from: End, offset: u64) -> Result<Elements<'_>> {
+        if offset > SHORT_WALK
+            && let Some(ranks) = self.ranks_of(key, span)?
+        {
+            let count = (ranks.end - ranks.start).saturating_sub(offset);
+            if count == 0 {
+                return Ok(Box::new(iter::empty()));
+            }
+            let rank = if from == End::First { ranks.start + offset } else { ranks.end - 1 - offset };
+            return Ok(Box::new(self.walk_from_rank(key, span.kind, rank, from)?.take(count as usize)));
+        }
+        skip(self.span(key, span, from)?, offset)
+    }
+
+    /// Returns the number of elements in a span.
+    pub fn count(&self, key: &str, span: &Span) -> Result<u64> {
+        if span.is_all() {
+            return self.len(key, span.kind);
+        }
+        let mut count = 0;
+        for element in self.span(key, span, End::First)? {
+            element?;
+            count += 1;
+            if count == SHORT_WALK
+                && let Some(ranks) = self.ranks_of(key, span)?
+            {
+                return Ok(ranks.end - ranks.start);
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns `None` for a span of names if the members have different scores, or if a bound lies among unsorted ties.
+    fn ranks_of(&self, key: &str, span: &Span) -> Result<Option<Range<u64>>> {
+        let Span { kind, is_by_score, start, end } = span;
+        let mut score = Vec::new();
+        if *kind == SortedSet && !is_by_score {
+            let outermost =
+                |from| self.elements(key, *kind, &NameRange::in_order(*kind).read_from(from))?.next().transpose();
+            match outermost(End::First)?.zip(outermost(End::Last)?) {
+                Some((first, last)) if first.value == last.value => score = first.value.to_vec(),
+                _ => return Ok(None),
+            }
+        }
+        let rank = |bound: &[u8]| self.count_before(key, *kind, [&score, bound].concat());
+        let end = if let Some(end) = end { rank(end)? } else { Some(self.len(key, *kind)?) };
+        Ok(rank(start)?.zip(end).map(|(start, end)| start..end.max(start)))
+    }
+
+    /// Returns the number of elements before a sort key, unless that lies among unsorted ties.
+    fn count_before(&self, key: &str, kind: CollectionType, sort_key: Vec<u8>) -> Result<Option<u64>> {
+        let place = Span { start: sort_key.clone(), end: Some(sort_key), ..Span::all(kind) };
+        let (neighbours, is_exact) = place.addresses();
+        let rest = NameRange { start: neighbours.start.clone(), ..NameRange::in_order(kind) };
+        let mut count = self.ranks_in(key, kind, &rest)?.start;
+        if !is_exact {
+            let mut bytes = 0;
+            for (index, neighbour) in self.elements(key, kind, &neighbours)?.enumerate() {
+                let neighbour = neighbour?;
+                bytes += neighbour.name.len();
+                if index == MAX_TIES || bytes > MAX_TIE_BYTES {
+                    return Ok(None);
+                }
+                count += u64::from(place.sort_key(&neighbour) < place.start);
+            }
+        }
+        Ok(Some(count))
+    }
+
+    /// Iterates from the element with a rank, away from one end.
+    fn walk_from_rank(&self, key: &str, kind: CollectionType, rank: u64, from: End) -> Result<Elements<'_>> {
+        let Some(element) = self.element_at(key, kind, rank)? else { return Ok(Box::new(iter::empty())) };
+        let whole = NameRange::in_order(kind).read_from(from);
+        let mut unsorted = None;
+        if element.address.short().is_none() {
+            let ties = ties_of(&element);
+            let ranks = self.ranks_in(key, kind, &ties)?;
+            if ranks.end - ranks.start <= MAX_TIES as u64 {
+                let (range, offset) = match from {
+                    End::First => (NameRange { start: ties.start, ..whole }, rank - ranks.start),
+                    End::Last => (NameRange { end: ties.end, ..whole }, ranks.end - 1 - rank),
+                };
+                return skip(self.in_order(key, kind, &range, None)?, offset);
+            }
+            unsorted = Some(element.clone());
+        }
+        // Many callers need only the first element.
+        let range = whole.after(element.ordered_address());
+        let key = key.to_owned();
+        let rest = iter::once_with(move || {
+            self.in_order(&key, kind, &range, unsorted).unwrap_or_else(|error| Box::new(iter::once(Err(error))))
+        });
+        Ok(Box::new(iter::once(Ok(element)).chain(rest.flatten())))
+    }
+
     /// Iterates over the elements with these ranks, from the end that is nearer to them. Returns that end, too.
     pub fn ranked(&self, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<(End, Elements<'_>)> {
         let after = self.len(key, kind)?.saturating_sub(ranks.end);
         let (from, skipped) = if ranks.start <= after { (End::First, ranks.start) } else { (End::Last, after) };
         if ranks.is_empty() {
-            return Ok((from, Box::new(std::iter::empty())));
+            return Ok((from, Box::new(iter::empty())));
         }
-        let mut elements = self.span(key, &Span::all(kind), from)?;
-        for element in elements.by_ref().take(skipped as usize) {
-            element?;
-        }
+        let elements = self.span_after(key, &Span::all(kind), from, skipped)?;
         Ok((from, Box::new(elements.take((ranks.end - ranks.start) as usize))))
     }
 
-    /// Returns the rank of an element, by walking from both ends in turn.
     pub fn rank(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<u64>> {
-        if self.element(key, kind, name)?.is_none() {
-            return Ok(None);
-        }
-        let all = Span::all(kind);
-        for (distance, (early, late)) in
-            (0..).zip(self.span(key, &all, End::First)?.zip(self.span(key, &all, End::Last)?))
-        {
-            if *early?.name == *name {
-                return Ok(Some(distance));
+        let Some(value) = self.element(key, kind, name)? else { return Ok(None) };
+        let element = Element { address: Name::new(kind, name), name: name.into(), value, resets: 0, ordinal: 0 };
+        if element.address.short().is_none() {
+            let ties = ties_of(&element);
+            let ranks = self.ranks_in(key, kind, &ties)?;
+            if ranks.end - ranks.start <= MAX_TIES as u64 {
+                for (rank, tie) in ranks.zip(self.in_order(key, kind, &ties, None)?) {
+                    if *tie?.name == *name {
+                        return Ok(Some(rank));
+                    }
+                }
             }
-            if *late?.name == *name {
-                return Ok(Some(self.len(key, kind)?.saturating_sub(distance + 1)));
-            }
         }
-        Ok(None)
+        let rest = NameRange { start: Bound::Included(element.ordered_address()), ..NameRange::in_order(kind) };
+        Ok(Some(self.ranks_in(key, kind, &rest)?.start))
     }
 
     /// Removes the element at one end, and returns it.

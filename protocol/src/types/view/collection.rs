@@ -17,11 +17,13 @@ use crate::types::record::{
 pub struct Collection {
     pub kind: CollectionType,
     /// Elements of lives that began earlier are hidden.
-    since: WallMs,
+    pub(super) since: WallMs,
     /// `None` if the elements must be counted, because of `legacy`.
     pub(crate) count: Option<u64>,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
+    /// The highest [ordinal](crate::types::Meta::ordinal) that a field has got.
+    pub(crate) last_ordinal: u64,
     pub(crate) legacy: LegacyLayer,
 }
 
@@ -34,6 +36,8 @@ pub struct Element {
     pub value: Arc<[u8]>,
     /// At most how many resets its removal writes; 0 if the transaction has changed the element.
     pub resets: usize,
+    /// Of a field, its [number in the order of insertion](crate::types::Meta::ordinal).
+    pub ordinal: u64,
 }
 
 impl Element {
@@ -62,7 +66,7 @@ impl Collection {
 
     /// Returns a collection that shows all stored records.
     pub(super) fn whole(kind: CollectionType, since: WallMs, count: u64) -> Self {
-        Self { kind, since, count: Some(count), records: count, legacy: LegacyLayer::default() }
+        Self { kind, since, count: Some(count), records: count, last_ordinal: 0, legacy: LegacyLayer::default() }
     }
 
     /// Returns the collection of a life, unless the tally shows that it has no element.
@@ -70,7 +74,12 @@ impl Collection {
         let records = tally.records_of(kind);
         let most = tally.values_since(kind, since) + legacy.len();
         let is_exact = records == 0 || !(legacy.lies_beneath() || legacy.hides_some_of(since));
-        (most > 0).then_some(Self { kind, since, count: is_exact.then_some(most), records, legacy })
+        (most > 0).then_some(Self { kind, since, count: is_exact.then_some(most), records, last_ordinal: 0, legacy })
+    }
+
+    /// Returns the collection with the last ordinal of its heads.
+    pub(super) fn numbered_by(self, heads: &[&Sibling]) -> Self {
+        Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
 
     pub fn len(&self, key: &str, records: &dyn KeyStates) -> Result<u64, Unreadable> {
@@ -103,9 +112,13 @@ impl Collection {
         records: &'a dyn KeyStates,
         range: &NameRange,
     ) -> impl Iterator<Item = Result<Element, Unreadable>> + use<'a> {
-        // After the last element, a store may have many deleted records to skip.
-        let most = self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
-        self.walk(key, records, range).filter_map(|record| record.map(|(_, element)| element).transpose()).take(most)
+        let walk = self.walk(key, records, range);
+        walk.filter_map(|record| record.map(|(_, element)| element).transpose()).take(self.most())
+    }
+
+    /// Returns after how many elements a walk can end. After the last one, a store may have many deleted records to skip.
+    pub(crate) fn most(&self) -> usize {
+        self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
@@ -124,7 +137,8 @@ impl Collection {
             }
             let name = name.unwrap_or_else(|| name_of(&address, &record));
             let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
-            Ok((address.clone(), Some(Element { address, name, value, resets: resets_of(&record) })))
+            let ordinal = collection.ordinal(&record);
+            Ok((address.clone(), Some(Element { address, name, value, resets: resets_of(&record), ordinal })))
         }))
     }
 
@@ -144,7 +158,8 @@ impl Collection {
             }
             let record = if address.short().is_some() { record } else { records.element(&key, &address)? };
             let name = name_of(&address, &record);
-            Ok((indexed, Some(Element { address, name, value: score.to_bytes().into(), resets: resets_of(&record) })))
+            let value = score.to_bytes().into();
+            Ok((indexed, Some(Element { address, name, value, resets: resets_of(&record), ordinal: 0 })))
         }))
     }
 
@@ -191,7 +206,12 @@ impl Collection {
         !sibling.value.is_tombstone() && sibling.meta().since >= self.since && !self.legacy.hides(sibling)
     }
 
-    fn score(&self, record: &Siblings) -> Option<Score> {
+    /// Returns the ordinal of a field. If nodes have added it concurrently, the lowest holds.
+    pub(crate) fn ordinal(&self, record: &Siblings) -> u64 {
+        record.iter().filter(|sibling| self.shows(sibling)).map(|sibling| sibling.meta().ordinal).min().unwrap_or(0)
+    }
+
+    pub(super) fn score(&self, record: &Siblings) -> Option<Score> {
         scores::score(record, |sibling| self.shows(sibling))
     }
 

@@ -39,7 +39,7 @@ pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValu
     let life = last_life(key, kind)?;
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
     let collection = Collection::stored(kind, life.since, &key.tally, LegacyLayer::new(&key.tally, kind, &heads))?;
-    KeyValue::new(Some(ShownValue::Collection(collection)), heads, life)
+    KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }
 
 /// Returns the head and the collection of a key that holds one collection and nothing else, as most such keys do.
@@ -48,5 +48,5 @@ pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> 
     let &[RecordGroup { kind, class, count }] = key.tally.groups() else { return None };
     let since = head.meta().since;
     let is_whole = matches!(head.value, Value::Head(of) if of == kind) && class == RecordClass::Live(since);
-    is_whole.then(|| (head, Collection::whole(kind, since, count)))
+    is_whole.then(|| (head, Collection::whole(kind, since, count).numbered_by(&[head])))
 }

@@ -1,12 +1,14 @@
 //! The names of keyspace notifications. An op holds effects and no commands, so an event names what an entry changed in the
-//! value that the Redis port shows.
+//! value that the Redis port shows. Where that does not tell the command, the entry has a [cause](KeyCause).
 
 use std::cmp::Ordering;
 
 use super::collection::Collection;
 use super::shown::{KeyValue, ShownValue};
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::record::{BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, Unreadable, Value};
+use crate::types::record::{
+    BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, KeyCause, Siblings, Unreadable, Value,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
@@ -38,13 +40,47 @@ impl KeyEvent {
         names.map(|name| Self { class, name })
     }
 
-    fn of_removal(removal: &BulkRemoval) -> Self {
-        let [_, removed] = Self::of_elements(removal.kind);
-        if removal.spared.is_some() { Self { name: "ltrim", ..removed } } else { removed }
+    /// Returns the event of a command that replaces a key with its expiry.
+    fn of_replacement(cause: KeyCause) -> Option<Self> {
+        let (class, name) = match cause {
+            KeyCause::SInterStore => (b's', "sinterstore"),
+            KeyCause::SUnionStore => (b's', "sunionstore"),
+            KeyCause::SDiffStore => (b's', "sdiffstore"),
+            KeyCause::ZInterStore => (b'z', "zinterstore"),
+            KeyCause::ZUnionStore => (b'z', "zunionstore"),
+            KeyCause::ZDiffStore => (b'z', "zdiffstore"),
+            KeyCause::ZRangeStore => (b'z', "zrangestore"),
+            KeyCause::Rename => (b'g', "rename_to"),
+            KeyCause::Move => (b'g', "move_to"),
+            KeyCause::Copy => (b'g', "copy_to"),
+            _ => return None,
+        };
+        Some(Self { class, name })
     }
 
-    /// Returns the event for an element of a list or a sorted set.
-    fn of_ordered(element: &ElementEntry) -> Self {
+    /// Returns the event of a command that changes a value in place.
+    fn of_edit(cause: KeyCause) -> Option<Self> {
+        let (class, name) = match cause {
+            KeyCause::Append => (b'$', "append"),
+            KeyCause::SetRange => (b'$', "setrange"),
+            KeyCause::IncrByFloat => return Some(Self::INCRBYFLOAT),
+            KeyCause::HIncrByFloat => return Some(Self::HINCRBYFLOAT),
+            KeyCause::SPop => (b's', "spop"),
+            KeyCause::ZRemRangeByRank => (b'z', "zremrangebyrank"),
+            KeyCause::ZRemRangeByScore => (b'z', "zremrangebyscore"),
+            KeyCause::ZRemRangeByLex => (b'z', "zremrangebylex"),
+            _ => return None,
+        };
+        Some(Self { class, name })
+    }
+
+    fn of_removal(removal: &BulkRemoval) -> Self {
+        let [_, removed] = Self::of_elements(removal.kind);
+        if removal.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
+    }
+
+    /// Returns the event for an element of a list or a sorted set, or for a removed element of any type.
+    fn of_element(element: &ElementEntry) -> Self {
         let kind = element.name.kind();
         let [written, removed] = Self::of_elements(kind);
         let name = match (kind, element.cause, &element.value) {
@@ -79,6 +115,12 @@ impl ShownKey {
         Self { newest: value.newest.dot, members, expiry: value.life.expiry, combined: value.combined }
     }
 
+    /// Whether two records of a member of this sorted set show the same score.
+    pub fn has_same_score(&self, before: &Siblings, after: &Siblings) -> bool {
+        let Some(set) = self.collection().filter(|set| set.kind == CollectionType::SortedSet) else { return false };
+        set.score(before).is_some_and(|score| set.score(after) == Some(score))
+    }
+
     fn collection(&self) -> Option<&Collection> {
         if let Some(ShownValue::Collection(collection)) = &self.combined { Some(collection) } else { None }
     }
@@ -92,6 +134,8 @@ pub struct KeyTransition<'a> {
     /// The end of the previous value; `None` if there was none.
     pub old_end: Option<WallMs>,
     pub after: Option<ShownKey>,
+    /// Whether all elements that the entry names [have the same score](ShownKey::has_same_score) as before.
+    pub keeps_scores: bool,
 }
 
 impl KeyTransition<'_> {
@@ -100,11 +144,21 @@ impl KeyTransition<'_> {
         &self,
         before: impl FnOnce(WallMs) -> Result<Option<ShownKey>, Unreadable>,
     ) -> Result<Vec<KeyEvent>, Unreadable> {
-        let Some(after) = &self.after else { return Ok(Vec::from_iter(self.old_end.map(|_| KeyEvent::DEL))) };
+        let Some(after) = &self.after else { return self.events_of_delete(before) };
         let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
         // A concurrent write may have won.
         let is_shown = after.members.contains(&self.dot);
-        if is_shown && self.entry.value.as_ref().is_some_and(Value::is_string) {
+        // A write that keeps an expiry has it with an older stamp.
+        let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
+        let cause = self.entry.cause.filter(|_| is_shown);
+        if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
+            events.push(event);
+            return Ok(events);
+        }
+        let is_heartbeat = is_renewed && self.entry.cause == Some(KeyCause::Set);
+        if let Some(event) = cause.and_then(KeyEvent::of_edit) {
+            events.push(event);
+        } else if is_heartbeat || (is_shown && self.entry.value.as_ref().is_some_and(Value::is_string)) {
             events.push(KeyEvent::SET);
         } else if is_shown && self.entry.value.as_ref().is_some_and(Value::is_float_part) {
             events.push(KeyEvent::INCRBYFLOAT);
@@ -114,8 +168,6 @@ impl KeyTransition<'_> {
             let before = self.old_end.map(before).transpose()?.flatten();
             events.extend(self.differences(is_shown, before.as_ref(), after));
         }
-        // A write that keeps an expiry has it with an older stamp.
-        let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
         let has_other_end = self.old_end.unwrap_or(WallMs::NEVER) != after.expiry.at;
         match after.expiry.end() {
             Some(_) if is_renewed || has_other_end => events.push(KeyEvent::EXPIRE),
@@ -125,12 +177,33 @@ impl KeyTransition<'_> {
         Ok(events)
     }
 
+    /// Returns the events of an entry that leaves no value.
+    fn events_of_delete(
+        &self,
+        before: impl FnOnce(WallMs) -> Result<Option<ShownKey>, Unreadable>,
+    ) -> Result<Vec<KeyEvent>, Unreadable> {
+        let Some(old_end) = self.old_end else { return Ok(Vec::new()) };
+        let mut events = match self.entry.cause {
+            Some(KeyCause::Flush) => return Ok(Vec::new()),
+            Some(KeyCause::Rename) => return Ok(vec![KeyEvent { name: "rename_from", ..KeyEvent::DEL }]),
+            Some(KeyCause::Move) => return Ok(vec![KeyEvent { name: "move_from", ..KeyEvent::DEL }]),
+            Some(KeyCause::LastRemoval) => match before(old_end)?.as_ref().and_then(ShownKey::collection) {
+                Some(emptied) => self.events_by_element(true, emptied.kind),
+                None => Vec::new(),
+            },
+            other => Vec::from_iter(other.and_then(KeyEvent::of_edit)),
+        };
+        events.push(KeyEvent::DEL);
+        Ok(events)
+    }
+
     /// Returns the events that follow from comparing the values.
     fn differences(&self, is_shown: bool, before: Option<&ShownKey>, after: &ShownKey) -> Vec<KeyEvent> {
         if let Some(new) = after.collection() {
             let old = before.and_then(ShownKey::collection).filter(|old| old.kind == new.kind);
             return match new.kind.is_ordered() && is_shown {
-                true => self.ordered_events(old.is_some(), new.kind),
+                true if old.is_some() && self.keeps_scores && self.entry.removals.is_empty() => Vec::new(),
+                true => self.events_by_element(old.is_some(), new.kind),
                 false => self.element_events(is_shown, old, new),
             };
         }
@@ -143,14 +216,14 @@ impl KeyTransition<'_> {
         }
     }
 
-    /// Returns one event for each kind of change in an entry that wrote a head. Writes come first, as when a list is capped.
-    fn ordered_events(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
+    /// Returns one event for each kind of change among the elements. Writes come first, as when a list is capped.
+    fn events_by_element(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
         let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
         let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_removal());
         let mut events = Vec::new();
         let bulk = self.entry.removal_of(kind).map(KeyEvent::of_removal);
-        let removed = removed.into_iter().map(KeyEvent::of_ordered).chain(bulk).filter(|_| had_elements);
-        for event in written.into_iter().map(KeyEvent::of_ordered).chain(removed) {
+        let removed = removed.into_iter().map(KeyEvent::of_element).chain(bulk).filter(|_| had_elements);
+        for event in written.into_iter().map(KeyEvent::of_element).chain(removed) {
             if !events.contains(&event) {
                 events.push(event);
             }

@@ -10,6 +10,7 @@
 //! removed. [`key`] has the questions that other modules ask of a key.
 
 mod collection;
+mod counted;
 mod counter;
 mod event_flags;
 mod garbage;
@@ -34,5 +35,6 @@ pub use key_event::{KeyEvent, KeyTransition, ShownKey};
 pub(super) use number::precision_of;
 pub(super) use scores::ScoreChange;
 pub use scores::score_index_changes;
+pub(crate) use scores::{IndexChange, score_index_diff};
 pub use shown::ShownValue;
 pub(super) use shown::{KeyValue, Port};

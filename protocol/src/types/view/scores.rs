@@ -124,15 +124,11 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     Some(Score::new(sum.rounded()).or(Score::new(base)).unwrap_or(Score::ZERO))
 }
 
-/// Lists a member in `index` once for each life in its record, with `listed` as the record there.
-fn list(index: &mut BTreeMap<Name, Siblings>, member: &Name, record: &Siblings, listed: &Siblings) {
+/// Iterates over the addresses of a member in the score index: one for each life in its record. Some may be equal.
+fn listings(member: &Name, record: &Siblings) -> impl Iterator<Item = Name> {
     let lives = record.values().map(|sibling| sibling.meta().since);
-    for (at, life) in lives.clone().enumerate() {
-        let is_repeated = lives.clone().take(at).any(|earlier| earlier == life);
-        if !is_repeated && let Some(score) = score(record, |sibling| sibling.meta().since >= life) {
-            index.insert(member.by_score(score), listed.clone());
-        }
-    }
+    let distinct = lives.clone().enumerate().filter(move |(at, life)| !lives.clone().take(*at).any(|it| it == *life));
+    distinct.filter_map(|(_, life)| Some(member.by_score(score(record, |sibling| sibling.meta().since >= life)?)))
 }
 
 /// Returns a record as the score index has it: without a long name.
@@ -149,11 +145,33 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
 
 /// Returns the records of the score index that change with the record of an element, in order. An empty record is removed.
 pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> BTreeMap<Name, Siblings> {
-    let mut changes = BTreeMap::new();
-    if name.kind() == SortedSet && !name.is_legacy() {
-        let after = for_index(name, after);
-        list(&mut changes, name, &for_index(name, before), &Siblings::default());
-        list(&mut changes, name, &after, &after);
+    score_index_diff(name, before, after).into_iter().map(|change| (change.name, change.after)).collect()
+}
+
+pub(crate) struct IndexChange {
+    pub(crate) name: Name,
+    pub(crate) before: Siblings,
+    pub(crate) after: Siblings,
+}
+
+/// Like [`score_index_changes`], but in any order, and with the earlier records.
+pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Siblings) -> Vec<IndexChange> {
+    let mut changes: Vec<IndexChange> = Vec::new();
+    if member.kind() != SortedSet || member.is_legacy() {
+        return changes;
+    }
+    let before = for_index(member, before);
+    for name in listings(member, &before) {
+        if changes.iter().all(|change| change.name != name) {
+            changes.push(IndexChange { name, before: before.clone(), after: Siblings::default() });
+        }
+    }
+    let after = for_index(member, after);
+    for name in listings(member, &after) {
+        match changes.iter_mut().find(|change| change.name == name) {
+            Some(change) => change.after = after.clone(),
+            None => changes.push(IndexChange { name, before: Siblings::default(), after: after.clone() }),
+        }
     }
     changes
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    Cause, CollectionType, Expiry, Key, MinProtocol, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
+    Cause, CollectionType, Expiry, Key, KeyCause, MinProtocol, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
 };
 use crate::types::view::{Collection, ScoreChange};
 
@@ -25,6 +25,8 @@ pub enum Change {
     /// Deletes what is [garbage](Siblings::garbage) at the node's horizon: among the key's siblings, and among
     /// these elements. Only the node itself asks for this.
     RemoveExpired(Vec<Name>),
+    /// Another change, whose entry names its cause.
+    Caused(KeyCause, Box<Change>),
 }
 
 /// Which expiry a written value gets.
@@ -55,8 +57,8 @@ impl ExpiryChange {
 }
 
 impl Change {
-    /// Returns the oldest protocol that has a form for the change. Float increments don't count: a transaction makes them
-    /// only if its op may have them.
+    /// Returns the oldest protocol that has a form for the change. Float increments, ordinals and causes don't count:
+    /// a transaction makes them only if its op may have them.
     pub fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
@@ -65,6 +67,7 @@ impl Change {
             Self::Elements(changes, _) if changes.kind != CollectionType::Hash => MinProtocol::V4,
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
             Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
+            Self::Caused(_, change) => change.min_protocol(),
         }
     }
 
@@ -72,11 +75,17 @@ impl Change {
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Delete | Self::RemoveExpired(_) => true,
+            Self::Caused(_, change) => change.only_removes(),
             Self::Elements(changes, None | Some(ExpiryChange::Keep(_))) => {
                 changes.elements.values().all(|element| element.value.is_none())
             }
             Self::Elements(..) | Self::Set(..) | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => false,
         }
+    }
+
+    /// Separates a change from its cause.
+    pub(crate) fn without_cause(self) -> (Self, Option<KeyCause>) {
+        if let Self::Caused(cause, change) = self { (*change, Some(cause)) } else { (self, None) }
     }
 
     pub fn value(&self) -> Option<&Value> {
@@ -88,6 +97,7 @@ impl Change {
         match self {
             Self::Set(value, _) => value.size(),
             Self::Elements(changes, _) => changes.bytes,
+            Self::Caused(_, change) => change.size(),
             Self::RemoveExpired(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
             Self::Delete | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => 0,
         }
@@ -147,13 +157,22 @@ pub struct ElementChanges {
     pub(crate) kind: CollectionType,
     /// The collection that the transaction continues. `None`: it began the key anew.
     pub(crate) continued: Option<Collection>,
-    pub(crate) elements: BTreeMap<Name, ElementChange>,
+    /// Boxed, because a map takes room for eleven at once, and an op may change one element of many collections.
+    pub(crate) elements: BTreeMap<Name, Box<ElementChange>>,
     /// Set if the transaction took too many elements from the list that it continues to name them.
     pub(crate) trim: Option<ListTrim>,
     /// About their size in an op.
     pub(crate) bytes: usize,
     /// The limit of a value, which holds for a whole hash in its [legacy form](super::legacy).
     pub(crate) max_value_bytes: usize,
+}
+
+impl ElementChanges {
+    /// Returns the [ordinal](crate::types::Meta::ordinal) of the head afterwards.
+    pub(super) fn last_ordinal(&self) -> u64 {
+        let stored = self.continued.as_ref().map_or(0, |collection| collection.last_ordinal);
+        self.elements.values().map(|change| change.ordinal).fold(stored, u64::max)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,6 +190,7 @@ pub(crate) struct ElementChange {
     pub(crate) value: Option<Arc<[u8]>>,
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
+    pub(crate) ordinal: u64,
     /// The record before the transaction; [outlined](Siblings::outlined) unless the edit is an add.
     pub(crate) stored: Siblings,
 }

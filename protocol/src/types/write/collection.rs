@@ -27,7 +27,7 @@ pub(super) fn write(
         return Ok(finish_head(entry, kind, times, expiry, replacement));
     };
     remove_collections(&mut entry, Some(&changes))?;
-    let times = Arc::new(entry.times_after(&value));
+    let times = Arc::new(Meta { ordinal: changes.last_ordinal(), ..entry.times_after(&value) });
     write_elements(&mut entry, changes, &times);
     let replacement = entry.next.replace(entry.siblings, |sibling| !outlasts_write(sibling, kind, &value));
     let ttl = expiry.ttl();
@@ -52,7 +52,7 @@ fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Resu
     changes.continued = None;
     remove_collections(entry, Some(&changes))?;
     let since = legacy::clearing::next_beginning(entry, changes.kind);
-    let times = Arc::new(Meta { since, written: since, ..Meta::default() });
+    let times = Arc::new(Meta { since, written: since, ordinal: changes.last_ordinal(), ..Meta::default() });
     write_elements(entry, changes, &times);
     Ok(times)
 }
@@ -82,6 +82,8 @@ fn finish_head(
 /// `times` are those of the new head.
 fn write_elements(entry: &mut EntryBuilder<'_>, changes: ElementChanges, times: &Arc<Meta>) {
     debug_assert!(times.since <= times.written);
+    entry.elements.reserve_exact(changes.elements.len());
+    entry.before.reserve_exact(changes.elements.len());
     for (address, change) in changes.elements {
         let element = element_entry(entry.next, changes.continued.as_ref(), address, &change, times);
         entry.push(element, change.stored);
@@ -107,9 +109,10 @@ fn element_entry(
     let over = legacy::old_keys::stamp_over(next, continued, change);
     let name = (address.short().is_none() && value.is_some()).then(|| change.name.clone());
     let is_plain = resets.is_empty() && name.is_none() && over == Hlc(0);
+    let ordinal = change.ordinal;
     let (value, meta) = match value {
-        Some(value) if is_plain => (Some(value), Some(times.clone())),
-        Some(value) => (Some(value), Meta { resets, name, over, ..Meta::clone(times) }.shared()),
+        Some(value) if is_plain && ordinal == times.ordinal => (Some(value), Some(times.clone())),
+        Some(value) => (Some(value), Meta { resets, name, over, ordinal, ..Meta::clone(times) }.shared()),
         None if is_plain => (None, None),
         None => (Some(Value::Tombstone), Meta { written: next.now, resets, over, ..Meta::default() }.shared()),
     };

@@ -55,6 +55,7 @@ impl EntryWriter<'_> {
             Change::Elements(changes, expiry) if is_legacy => legacy::write_hash(entry, *changes, expiry)?,
             Change::Elements(changes, Some(expiry)) => collection::write(entry, *changes, expiry)?,
             Change::Elements(changes, None) => collection::empty(entry, *changes)?,
+            Change::Caused(..) => unreachable!("the caller has taken the cause"),
             Change::RemoveExpired(names) => {
                 let Some(horizon) = horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Bytes;
 use serde::Serialize;
 
-use super::collections::{CollectionReader, CurrentCollection};
+use super::collections::{CollectionDetail, CollectionReader, CurrentCollection};
 use super::cursor::Cursor;
 use crate::causality::Dot;
 use crate::http::common::encoding::{EncodedValue, Encoding};
@@ -65,6 +65,8 @@ struct EntryView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
@@ -100,14 +102,21 @@ impl<'a> EntryView<'a> {
         current: &CurrentCollection,
         reader: &mut CollectionReader,
     ) -> Result<Self, Problem> {
-        let value = current.shown.as_ref().map(|(collection, _)| reader.encode(&entry.key, collection)).transpose()?;
+        let key = &entry.key;
+        let contents = match (&current.shown, reader.detail) {
+            (None, _) => Self { key, ..Self::default() },
+            (Some((collection, _)), CollectionDetail::Whole) => Self::new(key, reader.encode(key, collection)?),
+            (Some((collection, _)), CollectionDetail::Count) => {
+                Self { key, count: Some(reader.count(key, collection)?), ..Self::default() }
+            }
+        };
         let mut view = Self {
             expires_at: current.shown.as_ref().and_then(|(_, end)| *end).map(time),
             map: kind == CollectionType::Hash,
             set: kind == CollectionType::Set,
             zset: kind == CollectionType::SortedSet,
             list: kind == CollectionType::List,
-            ..Self::new(&entry.key, value.unwrap_or_default())
+            ..contents
         };
         view.replace(&current.earlier_heads);
         Ok(view)

@@ -7,6 +7,7 @@ use crate::causality::{Dot, WallMs};
 use crate::http::common::encoding::EncodedValue;
 use crate::http::common::options::HttpLimits;
 use crate::http::common::problem::Problem;
+use crate::http::common::query;
 use crate::http::common::view::ValueBudget;
 use crate::storage::Snapshot;
 use crate::types::{Collection, CollectionType, Key, ShownValue, Sibling, Value};
@@ -14,10 +15,28 @@ use crate::types::{Collection, CollectionType, Key, ShownValue, Sibling, Value};
 /// An element counts at least so many bytes for the limit, so that no event reads a very long collection.
 const MIN_ELEMENT_BYTES: usize = 16;
 
+/// What an event shows of a collection.
+#[derive(Clone, Copy)]
+pub(super) enum CollectionDetail {
+    Whole,
+    Count,
+}
+
+impl CollectionDetail {
+    pub(super) fn parse(parameter: Option<&str>) -> Result<Self, Problem> {
+        match parameter {
+            None | Some("whole") => Ok(Self::Whole),
+            Some("count") => Ok(Self::Count),
+            Some(other) => Err(query::bad_value("collections", other, "whole or count")),
+        }
+    }
+}
+
 /// Reads collections from one snapshot, each only once.
 pub(super) struct CollectionReader<'a> {
     snapshot: &'a dyn Snapshot,
     now: WallMs,
+    pub(super) detail: CollectionDetail,
     /// Every write to a collection sends all of it, so its limit is that of one value.
     max_bytes: usize,
     max_event_bytes: usize,
@@ -35,10 +54,10 @@ pub(super) struct CurrentCollection {
 }
 
 impl<'a> CollectionReader<'a> {
-    pub(super) fn new(snapshot: &'a dyn Snapshot, now: WallMs, limits: &HttpLimits) -> Self {
+    pub(super) fn new(snapshot: &'a dyn Snapshot, now: WallMs, limits: &HttpLimits, detail: CollectionDetail) -> Self {
         let (max_bytes, max_event_bytes) = (limits.value_bytes, limits.answer_bytes);
         let room = ValueBudget::new(max_event_bytes);
-        Self { snapshot, now, max_bytes, max_event_bytes, room, encoded: BTreeMap::new() }
+        Self { snapshot, now, detail, max_bytes, max_event_bytes, room, encoded: BTreeMap::new() }
     }
 
     pub(super) fn begin_event(&mut self) {
@@ -57,6 +76,10 @@ impl<'a> CollectionReader<'a> {
         });
         let is_empty = shown.as_ref().map_or(Ok(true), |(it, _)| it.is_empty(key, self.snapshot.records()))?;
         Ok(CurrentCollection { earlier_heads, shown: shown.filter(|_| !is_empty) })
+    }
+
+    pub(super) fn count(&self, key: &str, collection: &Collection) -> Result<u64, Problem> {
+        Ok(collection.len(key, self.snapshot.records())?)
     }
 
     /// Encodes a collection, or marks it as too large for the event.

@@ -5,9 +5,10 @@
 //! prefix. Nothing is read before a watch asks for it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use memchr::memmem;
+use parking_lot::RwLock;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::change::LoggedChange;
@@ -87,13 +88,13 @@ impl WatchedLog {
         })
         .await;
         let changes: Vec<Arc<LoggedChange>> = read?;
-        self.recent.write().unwrap_or_else(PoisonError::into_inner).keep(&changes);
+        self.recent.write().keep(&changes);
         let end = changes.last().map(|last| last.cursor());
         Ok(end.filter(|_| goes_on(position, changes[0].position())).map(|end| ChangeBatch { changes, end }))
     }
 
     fn recent_after(&self, position: u64) -> Option<ChangeBatch> {
-        let recent = self.recent.read().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.read();
         let index = usize::try_from((position + 1).checked_sub(recent.changes.front()?.position())?).ok()?;
         let wanted = index..recent.changes.len().min(index + BATCH.ops);
         let changes: Vec<_> = recent.changes.get(index).map(|_| recent.changes.range(wanted).cloned().collect())?;

@@ -1,24 +1,37 @@
 //! The libraries that scripts find in Redis 7.0: Lua 5.1's standard library, `cjson`, `cmsgpack`, `struct` and `bit`.
 //!
-//! They are written in Lua. So the limits of time and memory hold inside them as in any script, their errors are plain
-//! strings, and deep data can't overflow the thread's stack. Their code runs with Luau's own globals, which no script
-//! can reach. Scripts get new globals, with only what `standard.lua` lists.
+//! `cjson` and `cmsgpack` are written in Rust. The others are Lua, so the limits of time and memory hold inside them as in
+//! any script. Their code runs with Luau's own globals, which no script can reach. Scripts get new globals, with only what
+//! these files put there.
+
+mod cjson;
+mod cmsgpack;
+mod native;
+mod stack;
 
 use std::sync::LazyLock;
 
 use mlua::chunk::{ChunkMode, Compiler};
-use mlua::{Lua, LuaOptions, Result, StdLib, Table, Value};
+use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaOptions, MultiValue, Nil, Result, StdLib, Table, Value};
 
-/// The name in the registry of the table with all that the libraries remember during a script.
+use self::native::MAX_VALUES;
+use self::stack::create_library;
+use super::compiler::{MAX_SOURCE_BYTES, compile_chunk, expected_time};
+use super::limits;
+use crate::redis::error::shown;
+
+/// The name in the registry of the table with all that the libraries in Lua remember during a script.
 const STATE: &str = "library state";
+/// The name in the registry of the table that these libraries share.
+const SUPPORT: &str = "library support";
 
 /// Each file gets the table that `support.lua` fills, and the globals of scripts.
 const SOURCES: [&str; 6] = [
     include_str!("support.lua"),
     include_str!("standard.lua"),
+    include_str!("errors.lua"),
+    include_str!("operators.lua"),
     include_str!("bit.lua"),
-    include_str!("cjson.lua"),
-    include_str!("cmsgpack.lua"),
     include_str!("struct.lua"),
 ];
 
@@ -28,7 +41,7 @@ static BYTECODE: LazyLock<[Vec<u8>; SOURCES.len()]> = LazyLock::new(|| {
     SOURCES.map(|source| compiler.compile(source).expect("the libraries are valid Lua"))
 });
 
-/// Returns an interpreter whose globals have the libraries. The globals and `coroutine` are still writable.
+/// Returns an interpreter whose globals have the libraries. Not all of them are read-only yet.
 pub fn new_lua() -> Result<Lua> {
     let standard = StdLib::COROUTINE | StdLib::MATH | StdLib::STRING | StdLib::TABLE;
     let private = StdLib::BIT | StdLib::BUFFER | StdLib::DEBUG | StdLib::UTF8;
@@ -36,17 +49,56 @@ pub fn new_lua() -> Result<Lua> {
     lua.globals().set_safeenv(true);
     let (state, globals) = (lua.create_table()?, lua.create_table()?);
     let support = lua.create_table_from([("state", Value::Table(state.clone())), ("null", Value::NULL)])?;
+    support.raw_set("MAX_VALUES", MAX_VALUES)?;
+    support.raw_set("check_caught", lua.create_function(limits::check_caught)?)?;
+    support.raw_set("collect", lua.create_function(|lua, ()| lua.gc_collect())?)?;
+    support.raw_set("loadstring", lua.create_function(loadstring)?)?;
+    globals.raw_set("cjson", create_library(&lua, cjson::push_library)?)?;
+    globals.raw_set("cmsgpack", create_library(&lua, cmsgpack::push_library)?)?;
     for bytecode in &*BYTECODE {
         let chunk = lua.load(bytecode).set_name("=library").set_mode(ChunkMode::Binary);
         chunk.call::<()>((&support, &globals))?;
     }
     lua.set_named_registry_value(STATE, state)?;
+    lua.set_named_registry_value(SUPPORT, support)?;
     lua.set_globals(globals)?;
     Ok(lua)
 }
 
+pub(super) fn support(lua: &Lua) -> Result<Table> {
+    lua.named_registry_value(SUPPORT)
+}
+
+/// Returns a function, or nil and an error. It takes only text, never bytecode.
+fn loadstring(lua: &Lua, (source, name): (BorrowedBytes, BorrowedBytes)) -> Result<MultiValue> {
+    let name = chunk_name(&name);
+    if source.len() > MAX_SOURCE_BYTES {
+        return (Nil, format!("{name}: over the limit of {MAX_SOURCE_BYTES} bytes in a script")).into_lua_multi(lua);
+    }
+    limits::require_time(expected_time(&source))?;
+    match compile_chunk(&source) {
+        Ok(bytecode) => {
+            let chunk = lua.load(bytecode).set_name(format!("={name}")).set_mode(ChunkMode::Binary);
+            // Valid bytecode fails to load only for lack of memory, which mlua calls a syntax error.
+            chunk.into_function().map_err(|_| limits::stop(limits::StopReason::Memory))?.into_lua_multi(lua)
+        }
+        Err(error) => (Nil, format!("{name}:{error}")).into_lua_multi(lua),
+    }
+}
+
+/// Returns the name of a chunk as errors show it.
+fn chunk_name(given: &[u8]) -> String {
+    const MAX_SHOWN_BYTES: usize = 43;
+    let length = given.iter().take(MAX_SHOWN_BYTES).take_while(|byte| !b"\r\n\0".contains(byte)).count();
+    match &given[..length] {
+        [b'=' | b'@', name @ ..] => shown(name).into(),
+        start => format!("[string \"{}{}\"]", shown(start), if length < given.len() { "..." } else { "" }),
+    }
+}
+
 /// Forgets the seed of `math.random` and the settings of `cjson`. Runs no Lua code.
 pub fn reset(lua: &Lua) -> Result<()> {
+    cjson::reset_settings();
     lua.named_registry_value::<Table>(STATE)?.clear()
 }
 

@@ -13,15 +13,30 @@ local function pick(library, names, picked)
   return picked
 end
 
-pick(_G, "assert error gcinfo getmetatable ipairs next pairs pcall rawequal rawget rawset select", globals)
-pick(_G, "setmetatable tonumber type xpcall", globals)
+pick(_G, "gcinfo getmetatable ipairs next pairs rawequal rawget rawset select setmetatable tonumber type", globals)
 globals._G, globals._VERSION = globals, "Lua 5.1"
-globals.coroutine = pick(coroutine, "create resume running status wrap yield")
-globals.string = pick(string, "byte len lower rep reverse sub upper")
+globals.coroutine = pick(coroutine, "create running status yield")
+globals.string = {}
 globals.table = pick(table, "getn insert maxn remove")
-globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10")
+globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10")
 pick(math, "modf pi pow rad sin sinh sqrt tan tanh", globals.math)
 globals.math.mod = math.fmod
+
+-- Luau takes a second argument as the base.
+function globals.math.log(number)
+  return math.log(support.number_argument("log", 1, number))
+end
+
+-- Luau would print a number with more digits.
+local function text_argument(name, position, value)
+  return if type(value) == "string" then value else string_argument(name, position, value)
+end
+
+for name, builtin in pick(string, "byte len lower rep reverse sub upper") do
+  globals.string[name] = function(text, ...)
+    return builtin(text_argument(name, 1, text), ...)
+  end
+end
 
 local function table_argument(name, value)
   if type(value) ~= "table" then
@@ -31,8 +46,14 @@ end
 
 -- Tells whether Luau and Lua 5.1 may print a value differently.
 local function prints_differently(value)
-  return type(value) == "number" and (value ~= math.floor(value) or math.abs(value) >= 1e14)
+  return type(value) == "number" and (value % 1 ~= 0 or value >= 1e14 or value <= -1e14)
 end
+
+-- Returns a value in a form that Luau prints as Lua 5.1 does.
+local function printable(value)
+  return if prints_differently(value) then number_text(value) else value
+end
+support.printable = printable
 
 function globals.tostring(...)
   local value = ...
@@ -52,9 +73,39 @@ function globals.unpack(...)
   return unpack(list, first, last)
 end
 
--- A script can't steer the collector, which other scripts share.
+-- A script can't stop or tune the collector, which other scripts share. It gets the default settings of Lua 5.1.
+local COLLECTOR_ANSWERS = { collect = 0, step = true, stop = 0, restart = 0, setpause = 200, setstepmul = 200 }
+
 function globals.collectgarbage(option)
-  return if option == "count" then gcinfo() else 0
+  option = if option == nil then "collect" else string_argument("collectgarbage", 1, option)
+  if option == "count" then
+    return gcinfo()
+  elseif option == "collect" then
+    support.collect()
+  end
+  return COLLECTOR_ANSWERS[option] or bad_argument("collectgarbage", 1, "invalid option '" .. option .. "'")
+end
+
+function globals.loadstring(source, name)
+  return support.loadstring(string_argument("loadstring", 1, source), string_argument("loadstring", 2, name or source))
+end
+
+function globals.load(read, name)
+  if type(read) ~= "function" then
+    bad_argument("load", 1, "function expected, got " .. type(read))
+  end
+  local write, written = support.writer()
+  while true do
+    local ok, piece = globals.pcall(read)
+    if not ok then
+      return nil, piece
+    elseif piece == nil or piece == "" then
+      return globals.loadstring(written(), name or "=(load)")
+    elseif type(piece) ~= "string" and type(piece) ~= "number" then
+      return nil, "reader function must return a string"
+    end
+    write(globals.tostring(piece))
+  end
 end
 
 -- Converts the arguments in Lua code, because each can be a string of millions of digits.
@@ -111,7 +162,7 @@ end
 local MAX_COMPARISONS = 2 ^ 27
 
 local function is_costly(text, pattern)
-  return type(text) == "string" and type(pattern) == "string" and #text * #pattern > MAX_COMPARISONS
+  return #text * #pattern > MAX_COMPARISONS
 end
 
 local function check_sets(text, pattern)
@@ -121,6 +172,7 @@ local function check_sets(text, pattern)
 end
 
 function globals.string.find(text, pattern, start, is_plain)
+  text, pattern = text_argument("find", 1, text), text_argument("find", 2, pattern)
   if not is_costly(text, pattern) then
     return string.find(text, pattern, start, is_plain)
   elseif not is_plain and string.find(pattern, "[%^$*+?.([%%-]") then
@@ -136,11 +188,13 @@ function globals.string.find(text, pattern, start, is_plain)
 end
 
 function globals.string.match(text, pattern, start)
+  text, pattern = text_argument("match", 1, text), text_argument("match", 2, pattern)
   check_sets(text, pattern)
   return string.match(text, pattern, start)
 end
 
 function globals.string.gmatch(text, pattern)
+  text, pattern = text_argument("gmatch", 1, text), text_argument("gmatch", 2, pattern)
   check_sets(text, pattern)
   return string.gmatch(text, pattern)
 end
@@ -150,11 +204,28 @@ local function without_needless_escape(character)
   return not string.find(character, "[%d%%]") and character
 end
 
+-- Returns the same replacement for `gsub`, except that it gives numbers as text.
+local function replacement_with_text(replacement)
+  if type(replacement) == "function" then
+    return function(...)
+      return printable((replacement(...)))
+    end
+  elseif type(replacement) == "table" then
+    return function(key)
+      return printable(replacement[key])
+    end
+  end
+  return printable(replacement)
+end
+
 function globals.string.gsub(text, pattern, replacement, limit)
+  text, pattern = text_argument("gsub", 1, text), text_argument("gsub", 2, pattern)
   check_sets(text, pattern)
   if type(replacement) == "string" and string.find(replacement, "%", 1, true) then
     -- Luau refuses a replacement such as `%-`.
     replacement = string.gsub(replacement, "%%(.)", without_needless_escape)
+  elseif type(replacement) ~= "string" then
+    replacement = replacement_with_text(replacement)
   end
   return string.gsub(text, pattern, replacement, limit)
 end
@@ -200,6 +271,7 @@ end
 
 function globals.table.concat(list, separator, first, last)
   table_argument("concat", list)
+  separator = printable(separator)
   first, last = integer_argument("concat", 3, first, 1), integer_argument("concat", 4, last, rawlen(list))
   for index = first, last do
     local value = rawget(list, index)

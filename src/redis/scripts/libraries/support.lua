@@ -2,9 +2,6 @@
 -- Their code calls `string.find(text)`, never `text:find()`, which would be the function that scripts get.
 local support = ...
 
--- How many values a function of Lua 5.1's library can have on its stack.
-support.MAX_VALUES = 8000
-
 -- Raises an error at the line of the script that called the library.
 local function fail(message, ...)
   local level = 2
@@ -63,15 +60,4 @@ function support.writer()
   return write, function()
     return buffer.readstring(bytes, 0, size)
   end
-end
-
--- Returns the number of keys of a table, and the highest key if all are positive integers of 32 bits.
-function support.count_keys(map)
-  local count, highest = 0, 0
-  for key in next, map do
-    count += 1
-    local is_index = highest and type(key) == "number" and key >= 1 and key < 2 ^ 31 and key == math.floor(key)
-    highest = if is_index then math.max(highest, key) else nil
-  end
-  return count, highest
 end

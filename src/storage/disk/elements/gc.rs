@@ -4,17 +4,17 @@
 //! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use lsm_tree::UserKey;
+use parking_lot::Mutex;
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::ElementState;
 use super::read;
 use crate::format::removal::Sweep;
 use crate::storage::StorageError;
-use crate::storage::disk::engine::{Engine, EngineWrite};
-use crate::storage::disk::read_versions::ReadVersion;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{Engine, EngineWrite, UserKey};
 use crate::storage::disk::record::{self, RecordKey, RecordRange};
 use crate::types::{End, Name, NameRange, RemovalMask};
 
@@ -28,30 +28,18 @@ const GAP_SEARCH_ELEMENTS: usize = 64;
 /// Records of the engine; `None` deletes one.
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
+/// The unfinished sweeps, with their ids. They take turns.
 #[derive(Default)]
-pub(in crate::storage::disk) struct SweepQueue(Mutex<Sweeps>);
-
-#[derive(Default)]
-struct Sweeps {
-    /// With their ids. They take turns.
-    unfinished: VecDeque<(u64, Sweep)>,
-    /// The masks of finished sweeps. They hide nothing, and are dropped in batches, because that copies all others.
-    spent_masks: Vec<(ElementPrefix, u64)>,
-}
+pub(crate) struct SweepQueue(Mutex<VecDeque<(u64, Sweep)>>);
 
 impl SweepQueue {
-    pub(in crate::storage::disk) fn len(&self) -> usize {
-        self.lock().unfinished.len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sweeps> {
-        // A panic can't leave the queue inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn len(&self) -> usize {
+        self.0.lock().len()
     }
 }
 
 /// One step of a sweep. Steps must not overlap.
-pub(in crate::storage::disk) struct SweepStep {
+pub(crate) struct SweepStep {
     id: u64,
     sweep: Sweep,
     version: ReadVersion,
@@ -66,12 +54,12 @@ impl Engine {
     pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.lock().unfinished.push_back((id, sweep));
+        self.sweeps.0.lock().push_back((id, sweep));
         id
     }
 
     /// Reads the layout and the sweeps from the tables.
-    pub(in crate::storage::disk) fn recover_sweeps(&self) -> Result<(), StorageError> {
+    pub(crate) fn recover_sweeps(&self) -> Result<(), StorageError> {
         let version = self.now();
         if self.get(&version, &RecordKey::Layout.encode())?.is_none() {
             return Ok(());
@@ -91,7 +79,7 @@ impl Engine {
                 }
                 None => state.layout = ElementLayout::Migrating,
             }
-            self.sweeps.lock().unfinished.push_back((id, sweep));
+            self.sweeps.0.lock().push_back((id, sweep));
         }
         self.versions.change_elements(|recovered| *recovered = state);
         self.find_gaps()
@@ -100,7 +88,7 @@ impl Engine {
     /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, Sweep { removal, ranges }) in &self.sweeps.lock().unfinished {
+        for (_, Sweep { removal, ranges }) in &*self.sweeps.0.lock() {
             let Some(removal) = removal else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(removal.kind).read_from(end);
@@ -120,15 +108,15 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 
 impl SweepStep {
     /// Call between writes.
-    pub(in crate::storage::disk) fn begin(engine: &Engine) -> Option<Self> {
-        let mut sweeps = engine.sweeps.lock();
-        let (id, sweep) = sweeps.unfinished.front()?.clone();
-        sweeps.unfinished.rotate_left(1);
+    pub(crate) fn begin(engine: &Engine) -> Option<Self> {
+        let mut sweeps = engine.sweeps.0.lock();
+        let (id, sweep) = sweeps.front()?.clone();
+        sweeps.rotate_left(1);
         Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
     }
 
     /// Reads the next records. Writes may go on meanwhile.
-    pub(in crate::storage::disk) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
+    pub(crate) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
         let range = self.sweep.ranges.last().expect("a sweep has a range");
         let mut bytes = 0;
         for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
@@ -148,7 +136,7 @@ impl SweepStep {
     }
 
     /// Rewrites the records that were found, and stores the progress. Call between writes.
-    pub(in crate::storage::disk) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
+    pub(crate) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
         let now = engine.now();
         let buffer = &now.buffers[0];
         let has_all_writes = Arc::ptr_eq(buffer, &self.version.buffers[0]);
@@ -164,6 +152,10 @@ impl SweepStep {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
+        // A step of the migration ends inside each large collection.
+        if let (None, Some(next)) = (&self.sweep.removal, &self.next) {
+            engine.begin_counts_of(next);
+        }
         self.store_progress(engine, &write)
     }
 
@@ -171,29 +163,20 @@ impl SweepStep {
         let Self { id, mut sweep, next, .. } = self;
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
-        let mut sweeps = engine.sweeps.lock();
-        let place =
-            sweeps.unfinished.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
+        let mut sweeps = engine.sweeps.0.lock();
+        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
         if !sweep.ranges.is_empty() {
             write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-            sweeps.unfinished[place].1 = sweep;
+            sweeps[place].1 = sweep;
             return Ok(());
         }
         let masked = sweep.removal.map(|_| prefix_of(&range.start)).transpose()?;
         write.put(&RecordKey::Sweep(id).encode(), None);
-        sweeps.unfinished.remove(place);
-        let Some(prefix) = masked else {
-            engine.versions.change_elements(|state| state.layout = ElementLayout::Format9);
-            return Ok(());
-        };
-        sweeps.spent_masks.push((prefix, id));
-        if sweeps.spent_masks.len() > sweeps.unfinished.len() / 8 {
-            engine.versions.change_elements(|state| {
-                for (prefix, id) in sweeps.spent_masks.drain(..) {
-                    state.remove_mask(&prefix, id);
-                }
-            });
-        }
+        sweeps.remove(place);
+        engine.versions.change_elements(|state| match masked {
+            Some(prefix) => state.remove_mask(&prefix, id),
+            None => state.layout = ElementLayout::Format9,
+        });
         Ok(())
     }
 

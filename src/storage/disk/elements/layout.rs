@@ -22,7 +22,7 @@ const PARTS: u8 = 0x92;
 
 /// How far an engine has come from format 8 to format 9.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::storage::disk) enum ElementLayout {
+pub(crate) enum ElementLayout {
     #[default]
     Format8,
     /// Writes follow format 9, and a sweep moves the older records.
@@ -32,7 +32,7 @@ pub(in crate::storage::disk) enum ElementLayout {
 
 /// What the engine's keys of one client's key begin with.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::storage::disk) struct ElementPrefix(Vec<u8>);
+pub(crate) struct ElementPrefix(Vec<u8>);
 
 /// What a key of the engine stands for.
 pub(super) enum ElementPlace {
@@ -51,13 +51,17 @@ fn is_tombstone(record: &Siblings) -> bool {
 }
 
 impl ElementPrefix {
-    pub(in crate::storage::disk) fn new(key: &str) -> Self {
+    pub(crate) fn new(key: &str) -> Self {
         Self(RecordKey::Element(key, &[]).encode().into())
     }
 
     /// Returns the prefix of one of the engine's keys.
     pub(super) fn of_stored(stored: &[u8]) -> Option<Self> {
         Some(Self(record::element_prefix(stored)?.into()))
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 
     /// Reads a key of the engine that has this prefix.

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::layout::{ElementLayout, ElementPrefix};
-use crate::types::{Name, RemovalMask, Siblings};
+use rpds::RedBlackTreeMapSync;
 
-/// Each read version has its own.
+use super::counts::CountsId;
+use super::layout::{ElementLayout, ElementPrefix};
+use crate::types::{BlockCounts, Name, RemovalMask, Siblings};
+
+/// Each read version has its own. Cheap to clone.
 #[derive(Clone, Default)]
-pub(in crate::storage::disk) struct ElementState {
+pub(crate) struct ElementState {
     pub(super) layout: ElementLayout,
-    masks: BTreeMap<Arc<ElementPrefix>, KeyMasks>,
+    masks: RedBlackTreeMapSync<ElementPrefix, KeyMasks>,
+    pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,
 }
 
 /// The bulk removals of a key whose records are not rewritten yet, each with the id of its sweep. Cheap to clone.
@@ -34,15 +38,16 @@ impl ElementState {
     }
 
     pub(super) fn add_mask(&mut self, prefix: ElementPrefix, sweep: u64, mask: Arc<RemovalMask>) {
-        let KeyMasks(masks) = self.masks.entry(prefix.into()).or_default();
+        let KeyMasks(mut masks) = self.masks_of(&prefix);
         Arc::make_mut(masks.get_or_insert_default()).insert(sweep, mask);
+        self.masks.insert_mut(prefix, KeyMasks(masks));
     }
 
     pub(super) fn remove_mask(&mut self, prefix: &ElementPrefix, sweep: u64) {
         let Some(KeyMasks(Some(masks))) = self.masks.get_mut(prefix) else { return };
         Arc::make_mut(masks).remove(&sweep);
         if masks.is_empty() {
-            self.masks.remove(prefix);
+            self.masks.remove_mut(prefix);
         }
     }
 }

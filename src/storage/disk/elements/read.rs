@@ -4,32 +4,26 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use itertools::Itertools;
-use lsm_tree::{UserKey, UserValue};
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::KeyMasks;
 use crate::format;
 use crate::storage::StorageError;
-use crate::storage::disk::empty_ranges::Listing;
-use crate::storage::disk::engine::Engine;
-use crate::storage::disk::read_versions::ReadVersion;
-use crate::storage::disk::tree_reader::TreeReader;
+use crate::storage::disk::caches::empty_ranges::Listing;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::tree_reader::TreeReader;
+use crate::storage::disk::engine::{Engine, UserKey, UserValue};
 use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 
 type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
 
 impl Engine {
-    pub(in crate::storage::disk) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
+    pub(crate) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
         element(&self.reader, version, &ElementPrefix::new(key), name)
     }
 
-    pub(in crate::storage::disk) fn elements(
-        &self,
-        version: &ReadVersion,
-        key: &str,
-        names: &NameRange,
-    ) -> StoredElements {
+    pub(crate) fn elements(&self, version: &ReadVersion, key: &str, names: &NameRange) -> StoredElements {
         self.elements_at(version, ElementPrefix::new(key), names)
     }
 
@@ -45,11 +39,10 @@ impl Engine {
         // A range that is known to have no values may still have tombstones, until a sweep has moved them.
         let is_settled = version.elements.layout == ElementLayout::Format9 && walk.masks.is_empty();
         let values: StoredElements = if names.has_tombstones && !is_settled {
-            Box::new(walk.read(&*values.start..&*values.end, is_reverse).map_ok(|(_, element)| element))
+            Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
         } else {
             let walk = walk.clone();
-            let read =
-                move |part: Range<&[u8]>| walk.read(part, is_reverse).filter_ok(|(_, (_, record))| record.has_value());
+            let read = move |part: Range<&[u8]>| walk.read(part, is_reverse, false);
             let listing = Listing::new(self.element_gaps.clone(), values, is_reverse, version.seqno, read);
             Box::new(listing.map_ok(|(_, element)| element))
         };
@@ -57,7 +50,8 @@ impl Engine {
             return values;
         }
         let tombstones = walk.prefix.tombstones(names);
-        let tombstones = walk.read(&*tombstones.start..&*tombstones.end, is_reverse).map_ok(|(_, element)| element);
+        let tombstones =
+            walk.read(&*tombstones.start..&*tombstones.end, is_reverse, true).map_ok(|(_, element)| element);
         Box::new(values.merge_by(tombstones, move |value, tombstone| match (value, tombstone) {
             (Ok((value, _)), Ok((tombstone, _))) => (value < tombstone) != is_reverse,
             _ => value.is_err(),
@@ -65,7 +59,7 @@ impl Engine {
     }
 
     /// See [`KeyStates::elements_with`](crate::types::KeyStates::elements_with).
-    pub(in crate::storage::disk) fn elements_with(
+    pub(crate) fn elements_with(
         &self,
         version: &ReadVersion,
         need: ResetNeed,
@@ -101,7 +95,7 @@ pub(super) fn element(
 }
 
 /// The elements of one key. The engine keeps what an iterator reads only while its read version is held.
-struct ElementWalk {
+pub(super) struct ElementWalk {
     reader: Arc<TreeReader>,
     version: ReadVersion,
     prefix: ElementPrefix,
@@ -109,7 +103,7 @@ struct ElementWalk {
 }
 
 impl ElementWalk {
-    fn new(engine: &Engine, version: &ReadVersion, prefix: ElementPrefix) -> Arc<Self> {
+    pub(super) fn new(engine: &Engine, version: &ReadVersion, prefix: ElementPrefix) -> Arc<Self> {
         let masks = version.elements.masks_of(&prefix);
         Arc::new(Self { reader: engine.reader.clone(), version: version.clone(), prefix, masks })
     }
@@ -119,18 +113,40 @@ impl ElementWalk {
         self: &Arc<Self>,
         range: Range<&[u8]>,
         is_reverse: bool,
+        has_tombstones: bool,
     ) -> impl Iterator<Item = Result<(UserKey, (Name, Siblings))>> + use<> {
         let walk = self.clone();
         let masked = move |record: Result<(UserKey, UserValue)>| {
             let (stored, bytes) = record?;
-            let name = walk.name(&stored)?;
-            let record = walk.masks.apply(&name, decode(&walk.reader, &walk.prefix, &bytes)?);
-            Ok((stored, (name, record)))
+            let (name, record) = walk.decode(&stored, &bytes)?;
+            let is_wanted = if has_tombstones { !record.is_empty() } else { record.has_value() };
+            Ok(is_wanted.then_some((stored, (name, record))))
         };
-        self.reader.range(&self.version, range, is_reverse).map(masked).filter_ok(|(_, (_, record))| !record.is_empty())
+        self.reader.range(&self.version, range, is_reverse).filter_map(move |record| masked(record).transpose())
     }
 
-    fn name(&self, stored: &[u8]) -> Result<Name> {
+    pub(super) fn is_masked(&self) -> bool {
+        !self.masks.is_empty()
+    }
+
+    /// Iterates upwards over the engine's records in a range. It skips the known gaps, but no other record that is masked.
+    pub(super) fn undecoded(
+        &self,
+        engine: &Engine,
+        names: &NameRange,
+    ) -> impl Iterator<Item = Result<(UserKey, UserValue)>> + use<'_> {
+        let read = |part: Range<&[u8]>| self.reader.range(&self.version, part, false);
+        Listing::new(engine.element_gaps.clone(), self.prefix.values(names), false, self.version.seqno, read)
+    }
+
+    /// Returns what the masks leave of a record.
+    pub(super) fn decode(&self, stored: &[u8], bytes: &[u8]) -> Result<(Name, Siblings)> {
+        let name = self.name(stored)?;
+        let record = self.masks.apply(&name, decode(&self.reader, &self.prefix, bytes)?);
+        Ok((name, record))
+    }
+
+    pub(super) fn name(&self, stored: &[u8]) -> Result<Name> {
         match self.prefix.place(stored) {
             Some(ElementPlace::Value(name) | ElementPlace::Tombstone(name) | ElementPlace::ResetIndex(name)) => {
                 Ok(name)

@@ -8,7 +8,7 @@ use crate::storage::disk::record::{RecordKey, RecordRange};
 
 impl Engine {
     /// Lets all further writes follow format 9, which the directory must have. Call only between writes.
-    pub(in crate::storage::disk) fn begin_format_9(&self) {
+    pub(crate) fn begin_format_9(&self) {
         if self.has_begun_format_9() {
             return;
         }
@@ -23,12 +23,12 @@ impl Engine {
         self.versions.change_elements(|state| state.layout = layout);
     }
 
-    pub(in crate::storage::disk) fn has_begun_format_9(&self) -> bool {
+    pub(crate) fn has_begun_format_9(&self) -> bool {
         self.versions.elements().layout != ElementLayout::Format8
     }
 
     /// Hides what the removals have taken, and plans their sweeps.
-    pub(in crate::storage::disk) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
+    pub(crate) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
         if removals.is_empty() {
             return;
         }
@@ -49,7 +49,7 @@ impl Engine {
     }
 
     /// Call after [`put_removals`](Self::put_removals): the elements may lie in their gaps.
-    pub(in crate::storage::disk) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
+    pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {
             let prefix = ElementPrefix::new(key);
             for RecordChange { name, before, after } in *changes {

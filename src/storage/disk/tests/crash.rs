@@ -23,7 +23,7 @@ impl LogFixture {
         let directory = OnDisk::new();
         let (store, _) = directory.open();
         let file = path(&directory).join("store/log/00000000000000000001.ops");
-        let end = |store: &DiskStorage| store.commits.lock().unwrap().appender.end() as usize;
+        let end = |store: &DiskStorage| store.commits.lock().appender.end() as usize;
         let mut ends = vec![end(&store)];
         let (mut log, own) = (Log::default(), origin(0, 7));
         for (counter, bytes) in (1..).zip(OP_BYTES) {

@@ -23,11 +23,15 @@ struct WritingStore {
 }
 
 /// Counts the records that are read in ranges.
-struct CountingStore<'a>(&'a DiskStorage, Cell<usize>);
+pub(super) struct CountingStore<'a>(pub(super) &'a DiskStorage, pub(super) Cell<usize>);
 
 impl KeyStates for CountingStore<'_> {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.0.siblings(key)
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        self.0.block_counts(key, kind)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

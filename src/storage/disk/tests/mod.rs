@@ -12,6 +12,7 @@ mod format_4;
 mod full_compaction;
 mod hot_keys;
 mod out_of_line;
+mod ranks;
 mod repair;
 mod restarts;
 mod state_transfer;
@@ -34,6 +35,7 @@ const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
     hot_bytes: 1 << 20,
     collection_bytes: 1 << 20,
+    block_elements: 4,
     write_buffer_bytes: 1,
     tail_bytes: 0,
     segment_bytes: 1,
@@ -114,7 +116,7 @@ fn names(path: &Path) -> Vec<PathBuf> {
 }
 
 fn keys(store: &DiskStorage) -> Arc<KeyStore> {
-    store.commits.lock().unwrap().keys.clone()
+    store.commits.lock().keys.clone()
 }
 
 /// Everything in a directory, to check that nothing changed.
@@ -269,7 +271,7 @@ fn missing_parents_of_the_directory_are_made() {
 fn reads_do_not_wait_for_commits() {
     let directory = written();
     let (store, _) = directory.open();
-    let _committing = store.commits.lock().unwrap();
+    let _committing = store.commits.lock();
     assert_eq!(values(&store.siblings("k").unwrap()), ["v"]);
     assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 1);
     assert_eq!(store.ops(&[range(origin(0, 7), 1, 1)], ALL).unwrap().len(), 1);
@@ -284,6 +286,7 @@ fn store_holds_more_data_than_memory() {
         cache_bytes: 1 << 20,
         hot_bytes: 1 << 20,
         collection_bytes: 1 << 20,
+        block_elements: 4,
         write_buffer_bytes: 1 << 20,
         tail_bytes: 1 << 20,
         segment_bytes: 8 << 20,

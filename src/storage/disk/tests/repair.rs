@@ -107,7 +107,7 @@ fn repair_is_refused_if_it_would_lose_ops() {
     }
     assert!(matches!(store.install(builder), Err(StorageError::Unfit(_))));
     assert_eq!(held(&store), expected(&["first key", "second key", "third key"]));
-    assert_eq!(store.commits.lock().unwrap().checkpoint, log.checkpoint);
+    assert_eq!(store.commits.lock().checkpoint, log.checkpoint);
 }
 
 /// The damage is in a closed log file, or in the one that is appended to.

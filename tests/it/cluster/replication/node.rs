@@ -97,7 +97,12 @@ impl Setup {
         let senders = runtime.inside(spawn);
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
-        let endpoint = EndpointOptions { keys, boot, metrics: replication::GuardMetrics::default() };
+        let endpoint = EndpointOptions {
+            keys,
+            boot,
+            max_op_bytes: causeway::replica::COMMON_OP_BYTES,
+            metrics: replication::GuardMetrics::default(),
+        };
         let router = http::router(handle.clone(), options).merge(replication::router(handle.clone(), endpoint));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

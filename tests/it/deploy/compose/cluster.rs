@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use crate::support::api::client;
@@ -24,7 +24,7 @@ fn alone() -> MutexGuard<'static, ()> {
     for name in ["CAUSEWAY_IMAGE", "COMPOSE_PROJECT_NAME"] {
         setting(name);
     }
-    ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner)
+    ONE_AT_A_TIME.lock()
 }
 
 /// The running cluster. Every node is connected when a test starts and ends.

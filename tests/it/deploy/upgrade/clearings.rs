@@ -82,7 +82,7 @@ async fn stored_tombstones_and_increments_are_deleted_exactly() {
     }
     until_newer(&mut here, &mut there).await;
     here.call("DEL large small");
-    let left = ["e00000", "1", "e00100", "2", "e00199", "3"];
+    let left = ["e00100", "2", "e00199", "3", "e00000", "1"];
     expect_everywhere(&cluster, ports, "HGETALL large; HGETALL small; HLEN large", json!([left, left, 3])).await;
 }
 

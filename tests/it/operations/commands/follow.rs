@@ -2,9 +2,10 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -29,14 +30,14 @@ impl Following {
         let read = lines.clone();
         thread::spawn(move || {
             for line in out.lines() {
-                read.lock().unwrap_or_else(PoisonError::into_inner).push(line.unwrap());
+                read.lock().push(line.unwrap());
             }
         });
         Self { child, lines }
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lines.lock().clone()
     }
 
     /// Waits until the lines printed so far are as wanted.

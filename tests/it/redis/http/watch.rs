@@ -210,3 +210,25 @@ async fn a_large_collection_is_marked_and_its_delete_is_one_event() {
     assert_eq!(entries, [json!([null, null]), json!([null, "text"])]);
     follower.check(api, "s").await;
 }
+
+#[tokio::test]
+async fn watch_of_counts_has_no_contents_of_collections() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    client.call_in_batches("RPUSH queue", (0..5_000).map(|job| format!("{job:0200}")));
+    let events = Events::open(api.request(Method::GET, "/watch?collections=count")).await.unwrap().unwrap();
+    let mut follower = Follower { events, copy: BTreeMap::new() };
+    let cases = [
+        ("LPOP queue", json!({"key": "queue", "value": null, "list": true, "count": 4_999})),
+        ("HSET h a 1 b 2", json!({"key": "h", "value": null, "map": true, "count": 2})),
+        ("HDEL h a b", json!({"key": "h", "value": null})),
+        ("SET text v", json!({"key": "text", "value": "v"})),
+    ];
+    for (command, expected) in cases {
+        client.call(command);
+        let mut entries = follower.sync(api).await;
+        entries[0].as_object_mut().unwrap().remove("replaces");
+        assert_eq!(entries, [expected], "{command}");
+    }
+    assert_eq!(send(api.request(Method::GET, "/watch?collections=none")).await.unwrap().status, 400);
+}

@@ -90,7 +90,7 @@ async fn endless_library_calls_end_the_script() {
 
 #[tokio::test]
 async fn library_calls_with_huge_results_end_the_script() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[ENOUGH_TIME, ("CAUSEWAY_MAX_SCRIPT_BYTES", "6000000")]).await;
     let setup = "local long, many = ('x'):rep(2^20), {} for i = 1, 7900 do many[i] = long end";
     for call in [
         "string.rep, long, 1000",
@@ -98,6 +98,11 @@ async fn library_calls_with_huge_results_end_the_script() {
         "string.gsub, long, '.', long",
         "table.concat, many",
         "cmsgpack.pack, many",
+        r"cmsgpack.unpack, '\221\255\255\255\255' .. long",
+        "cjson.encode, many",
+        r"cjson.encode, ('\1'):rep(2^20)",
+        "cjson.decode, '[' .. ('{},'):rep(2^18)",
+        "function() pcall(cjson.decode, '') return long:rep(10) end",
         "struct.pack, ('c0'):rep(7900), unpack(many)",
     ] {
         assert_error(
@@ -121,8 +126,27 @@ async fn library_calls_with_huge_arguments_return_or_fail_at_once() {
     assert_error(&client.script("return table.concat({}, '', 1, 2^31 - 1)"), "invalid value");
     let overflow = client.script("return select(2, pcall(function() return unpack({}, 1, 8000) end))");
     assert_eq!(overflow, "user_script:1: too many results to unpack");
-    let deep = "cjson.decode_max_depth(1e9) return cjson.decode(('['):rep(1e6))";
-    assert_error(&client.script(deep), "stack overflow");
+}
+
+#[tokio::test]
+async fn deep_data_overflows_no_stack() {
+    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    for (call, error) in [
+        ("cjson.decode(('['):rep(n) .. (']'):rep(n))", "too many nested"),
+        (r#"cjson.decode(('{"a":'):rep(n) .. 1 .. ('}'):rep(n))"#, "too many nested"),
+        ("local t = 1 for _ = 1, n do t = {a = t} end cjson.encode(t)", "excessive nesting"),
+        (r"cmsgpack.unpack(('\129\1'):rep(n) .. 1)", "too many nested"),
+    ] {
+        // Each `gsub` takes some of the thread's stack, too.
+        let script = |depth: usize| {
+            format!(
+                "local n, calls = {depth}, 0 cjson.decode_max_depth(1e9) cjson.encode_max_depth(1e9)
+                local function f() calls = calls + 1 if calls < 150 then ('a'):gsub('.', f) else {call} end end f() return 1"
+            )
+        };
+        assert_eq!(node.client().script(&script(4_000)), 1);
+        assert_error(&node.client().script(&script(4_001)), error);
+    }
 }
 
 #[tokio::test]
@@ -130,7 +154,7 @@ async fn functions_of_luau_that_redis_lacks_are_missing() {
     let node = RedisNode::start(&[ENOUGH_TIME]).await;
     let calls = "vector.create(1,2,3) bit32.band(1) buffer.create(1) utf8.len('') os.clock() debug.traceback() typeof(1) \
         rawlen({}) table.unpack({}) table.move({},1,1,1) table.create(1) table.freeze({}) ('a'):split() math.round(1) \
-        math.clamp(1,1,1) math.sign(1) math.lerp(1,1,1) math.isnan(1) getfenv() newproxy() loadstring('') require('a')";
+        math.clamp(1,1,1) math.sign(1) math.lerp(1,1,1) math.isnan(1) getfenv() newproxy() require('a')";
     for call in calls.split(' ') {
         let reply = node.client().script(&format!("local value = {call} return 1"));
         let is_missing =

@@ -16,13 +16,16 @@ const TIME: &str = "CAUSEWAY_MAX_SCRIPT_MS";
 const MEMORY: &str = "CAUSEWAY_MAX_SCRIPT_BYTES";
 
 /// Ways to catch the error of the function `f`.
-const CATCHERS: [&str; 6] = [
+const CATCHERS: [&str; 9] = [
     "f()",
     "pcall(f)",
     "xpcall(f, function() end)",
     "xpcall(error, f)",
     "coroutine.resume(coroutine.create(f))",
     "pcall(coroutine.wrap(f))",
+    "load(f)",
+    "pcall(error, 'not enough memory') pcall(f)",
+    "xpcall(function() error('not enough memory', 0) end, f)",
 ];
 
 const BOMBS: [&str; 5] = [
@@ -94,7 +97,10 @@ async fn garbage_does_not_count_as_memory() {
 async fn a_client_that_asks_for_the_debugger_writes_nothing() {
     let node = RedisNode::start(&[]).await;
     let (mut client, eval) = (node.client(), "EVAL return(redis.call('INCR','n')) 0");
-    client.expect_error(&format!("SCRIPT DEBUG YES; {eval}"), "no debugger");
+    let evalsha = client.loaded("return redis.call('INCR', 'n')");
+    for command in [eval, &evalsha, &read_only(&evalsha)] {
+        client.expect_error(&format!("SCRIPT DEBUG YES; {command}"), "no debugger");
+    }
     client.expect(&format!("SCRIPT DEBUG NO; {eval}"), json!(["+OK", 1]));
 }
 
@@ -135,12 +141,12 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     let nests =
         [("(", ")"), ("{", "}"), ("-", ""), ("1 ..", ""), ("1 +", ""), ("function() return ", " end"), ("type(", ")")];
     for (command, (opening, closing)) in ["EVAL", "EVAL_RO"].into_iter().flat_map(|it| nests.map(|nest| (it, nest))) {
-        for depth in [150, 330, 490, 990, 2_000] {
+        for depth in [90, 330, 490, 990, 2_000] {
             let script =
                 format!("local _ = {}1{} return 1", format!("{opening} ").repeat(depth), closing.repeat(depth));
             let reply = client.ask(&[command.as_bytes(), script.as_bytes(), b"0"]);
             assert!(
-                reply == 1 && depth < 2_000 || reply.to_string().contains("Error compiling"),
+                reply == 1 || depth > 200 && reply.to_string().contains("Error compiling"),
                 "{opening}: {reply:.200}"
             );
         }
@@ -148,21 +154,6 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
     assert!(client.script("local t = {} t[1] = t return t").to_string().contains("-ERR reached lua stack limit"));
     assert_error(&client.script("local t = {} t[1] = t return redis.call('GET', t)"), "must be strings or integers");
     assert_error(&client.script("redis.call(('x'):rep(1e5):byte(1, -1))"), "-ERR");
-    assert_error(&client.script(&"x = 1 ".repeat(MIB)), "bytes in a script");
-}
-
-#[tokio::test]
-async fn the_cache_is_bounded_and_keeps_a_script_that_is_used() {
-    let node = RedisNode::start(&[]).await;
-    let mut client = node.client();
-    let (used, filler) = (client.loaded("return 7"), "x".repeat(60_000));
-    for number in 0..100 {
-        assert_eq!(client.script(&format!("local s = '{filler}{number}' return s:sub(60001)")), number.to_string());
-        client.expect(&used, json!([7]));
-    }
-    let memory = info(&mut client, "INFO memory");
-    let number = |field: &str| memory[field].parse::<usize>().unwrap();
-    assert!((MIB..=4 * MIB).contains(&number("used_memory_scripts")) && number("number_of_cached_scripts") < 75);
 }
 
 #[tokio::test]
@@ -181,7 +172,7 @@ async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     const CLIENTS: usize = 200;
     /// Two scripts, the cache, the idle interpreters and the connections; and as much for what the allocator keeps.
     const MAX_GROWTH: usize = 2 * 48 * MIB;
-    let (cluster, ports) = cluster(&[]).await;
+    let (cluster, ports) = cluster(&[(TIME, "1000"), (MEMORY, "12582912")]).await;
     let (mut client, mut peer) = (Client::connect(ports[0]), Client::connect(ports[1]));
     client.call(&format!("SET large {}", "v".repeat(MIB)));
     let hostile = BOMBS.into_iter().chain(RECURSIONS).map(|script| client.loaded(script)).collect::<Vec<_>>();

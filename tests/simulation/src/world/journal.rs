@@ -115,7 +115,9 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
                 ttl: ttl.map(millis),
                 replaces_others: *replaces_others,
             },
-            Change::Elements(..) => unreachable!("extended schedules have no collections"),
+            Change::Elements(..) | Change::Caused(..) => {
+                unreachable!("extended schedules have the forms of protocol 3")
+            }
             Change::RemoveExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
                 journal::Change::Remove(entries.flat_map(|Entry { replaces, .. }| replaces).copied().map(dot).collect())

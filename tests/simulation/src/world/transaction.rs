@@ -34,7 +34,11 @@ impl World {
                 }
                 Change::Add(_) => coverage.count("transaction added"),
                 Change::Touch(_) => coverage.count("transaction renewed"),
-                Change::Set(..) | Change::Delete | Change::Elements(..) | Change::RemoveExpired(_) => {}
+                Change::Set(..)
+                | Change::Delete
+                | Change::Elements(..)
+                | Change::RemoveExpired(_)
+                | Change::Caused(..) => {}
             }
         }
         Write { messages, ..Write::new(changes) }

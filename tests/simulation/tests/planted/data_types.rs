@@ -91,7 +91,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         &[at(SCORES, "«carried_base(record, sibling)»", "carried_base(&Siblings::default(), sibling)")],
     ),
     one("reset-undoes-no-score", &[at(SCORES, "«ScoreChange::of_total(total).negated()»", "ScoreChange::default()")]),
-    one("index-keeps-the-old-score", &[at(APPLY, "score_index_changes(name, «&indexed», &after)", "&after")]),
+    one("index-keeps-the-old-score", &[at(APPLY, "score_index_diff(name, «&indexed», &after)", "&after")]),
     one("index-lists-hidden-scores", &[at(COLLECTION, "«collection.score(&record) != Some(score)»", "false")]),
     one("index-counts-earlier-lives", &[at(SCORES, "«sibling.meta().since >= life»", "true")]),
     one("index-used-beside-a-clearing", &[at(COLLECTION, "«self.legacy.hides_some_of(self.since)»", "false")]),

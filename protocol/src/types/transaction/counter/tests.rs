@@ -144,6 +144,7 @@ impl NumberCluster {
         }
         let drafted = self.place.read(&keys);
         for (_, change) in keys.into_changes().unwrap() {
+            let (change, _) = change.without_cause();
             self.write(node, change);
         }
         assert_eq!(self.read(node), drafted, "{:?} after {commands:?}", self.place);

@@ -111,7 +111,7 @@ async fn old_values_read_the_same_and_take_new_writes() {
     let beside = before[9].as_str().unwrap().parse::<u64>().unwrap() + 1;
     let reads = "HGETALL hash; HLEN hash; MGET sum plain beside; EXPIRETIME sum; HKEYS session; HKEYS emptied";
     let replies =
-        json!([["b", "new", "c", "3", "count", "13"], 3, ["113", "8", beside.to_string()], END, ["seen"], ["c"]]);
+        json!([["b", "new", "count", "13", "c", "3"], 3, ["113", "8", beside.to_string()], END, ["seen"], ["c"]]);
     expect_everywhere(&cluster, ports, reads, replies.clone()).await;
     cluster.restart(1).await;
     expect_everywhere(&cluster, ports, reads, replies).await;

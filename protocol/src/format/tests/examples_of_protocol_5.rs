@@ -1,0 +1,17 @@
+//! The examples of what protocol 5 adds to metas and entries.
+
+use super::examples::dot;
+use crate::causality::{Hlc, WallMs};
+use crate::replica::Op;
+use crate::types::{Entry, KeyCause, Meta, Sibling, Siblings};
+
+pub(super) fn field_with_ordinal() -> Siblings {
+    let meta = Meta { since: WallMs(1_000), written: WallMs(2_000), ordinal: 3, ..Meta::default() };
+    Sibling { meta: Some(meta.into()), ..Sibling::new(dot(4, 5, 7), Hlc(99), 1, "v".into()) }.into()
+}
+
+/// Each key is the name of its cause.
+pub(super) fn op_with_causes() -> Op {
+    let entry = |cause| Entry { cause: Some(cause), ..Entry::new(format!("{cause:?}").into(), None, Vec::new()) };
+    Op::new(dot(4, 5, 7), Hlc(99), (0..=u8::MAX).filter_map(KeyCause::of_number).map(entry).collect())
+}

@@ -1,0 +1,43 @@
+//! What an entry says of the command behind it.
+
+/// The command that changed a key, where the entry's effect does not tell. It names keyspace notifications. Applying an
+/// entry does not depend on it. Ops store these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyCause {
+    /// A `SET` of the present bytes, which has become a touch.
+    Set = 0,
+    /// A removal of the last elements, as opposed to a delete of their key.
+    LastRemoval = 1,
+    Append = 2,
+    SetRange = 3,
+    IncrByFloat = 4,
+    HIncrByFloat = 5,
+    SPop = 6,
+    SInterStore = 7,
+    SUnionStore = 8,
+    SDiffStore = 9,
+    ZInterStore = 10,
+    ZUnionStore = 11,
+    ZDiffStore = 12,
+    ZRangeStore = 13,
+    ZRemRangeByRank = 14,
+    ZRemRangeByScore = 15,
+    ZRemRangeByLex = 16,
+    Rename = 17,
+    Move = 18,
+    Copy = 19,
+    Flush = 20,
+}
+
+impl KeyCause {
+    pub(crate) fn of_number(number: u8) -> Option<Self> {
+        use KeyCause::*;
+        #[rustfmt::skip]
+        let all = [
+            Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
+            ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
+            Rename, Move, Copy, Flush,
+        ];
+        all.into_iter().find(|cause| *cause as u8 == number)
+    }
+}

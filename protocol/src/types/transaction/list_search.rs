@@ -1,0 +1,166 @@
+//! Searching a list for a value. A search notes the hashes of the values that it passes, in *stretches*. Later searches of the
+//! transaction read only the stretches that have the wanted hash, or to which the draft has written the value. No write has to
+//! correct a stretch: each element in it was either shown when it was noted, or is in the draft.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::mem;
+use std::ops::Bound;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::draft::Edit;
+use super::elements::Elements;
+use super::keyspace::Keyspace;
+use super::limits::Result;
+use crate::types::record::CollectionType::List;
+use crate::types::record::{End, Key, Name, NameRange};
+use crate::types::view::Element;
+
+const STRETCH_ELEMENTS: usize = 128;
+/// For all lists of a transaction: two million elements, in about 10 MB. A search reads all elements beyond them.
+const MAX_STRETCHES: usize = 16_384;
+
+#[derive(Default)]
+pub(super) struct SearchedLists {
+    /// The consecutive stretches from each [`End`].
+    lists: [RefCell<BTreeMap<Key, Vec<Stretch>>>; 2],
+    stretches: Cell<usize>,
+}
+
+struct Stretch {
+    last: Name,
+    hashes: Vec<u32>,
+}
+
+fn hash(value: &[u8]) -> u32 {
+    xxh3_64(value) as u32
+}
+
+struct ListSearch<'a> {
+    keys: &'a Keyspace<'a>,
+    key: &'a str,
+    from: End,
+    wanted: &'a [u8],
+    max_distance: u64,
+    /// They return to the keyspace when the search is dropped.
+    stretches: Vec<Stretch>,
+    /// The stretch that `walk` reads. The one after the last is the rest of the list.
+    index: usize,
+    walk: Option<Elements<'a>>,
+    /// What `walk` has met in this stretch.
+    hashes: Vec<u32>,
+    /// That of the next element.
+    distance: u64,
+}
+
+impl Keyspace<'_> {
+    /// Iterates over the elements with a value among the `searched` at one end of a list, each with its distance from that end.
+    pub fn search<'a>(
+        &'a self,
+        key: &'a str,
+        from: End,
+        wanted: &'a [u8],
+        searched: u64,
+    ) -> impl Iterator<Item = Result<(u64, Element)>> + 'a {
+        let mut search = ListSearch {
+            keys: self,
+            key,
+            from,
+            wanted,
+            max_distance: searched,
+            stretches: self.searched.lists[from as usize].borrow_mut().remove(key).unwrap_or_default(),
+            index: 0,
+            walk: None,
+            hashes: Vec::new(),
+            distance: 0,
+        };
+        std::iter::from_fn(move || search.next_match().transpose())
+    }
+}
+
+impl ListSearch<'_> {
+    fn next_match(&mut self) -> Result<Option<(u64, Element)>> {
+        while self.distance < self.max_distance {
+            let Some(walk) = &mut self.walk else {
+                self.skip_stretches()?;
+                self.walk = Some(self.keys.elements(self.key, List, &self.range())?);
+                continue;
+            };
+            let Some(element) = walk.next().transpose()? else {
+                let Some(stretch) = self.stretches.get_mut(self.index) else { break };
+                // The values that were removed meanwhile lead no further search here.
+                stretch.hashes = mem::take(&mut self.hashes);
+                self.index += 1;
+                self.walk = None;
+                continue;
+            };
+            self.note(&element);
+            self.distance += 1;
+            if *element.value == *self.wanted {
+                return Ok(Some((self.distance - 1, element)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn note(&mut self, element: &Element) {
+        let is_new = self.index == self.stretches.len();
+        let noted = &self.keys.searched.stretches;
+        if is_new && noted.get() >= MAX_STRETCHES {
+            return;
+        }
+        self.hashes.push(hash(&element.value));
+        if is_new && self.hashes.len() == STRETCH_ELEMENTS {
+            self.stretches.push(Stretch { last: element.address.clone(), hashes: mem::take(&mut self.hashes) });
+            self.index += 1;
+            noted.set(noted.get() + 1);
+        }
+    }
+
+    /// Goes on to the next stretch that may have the value.
+    fn skip_stretches(&mut self) -> Result<()> {
+        let wanted = hash(self.wanted);
+        let first = self.index;
+        let draft = if let Edit::Elements(draft) = self.keys.edit_of(self.key) { Some(draft) } else { None };
+        while let Some(stretch) = self.stretches.get(self.index)
+            && !stretch.hashes.contains(&wanted)
+            && !draft.is_some_and(|draft| draft.has_written(&self.range(), self.wanted))
+        {
+            self.index += 1;
+        }
+        if self.index > first {
+            let rest = self.keys.ranks_in(self.key, List, &self.rest())?;
+            self.distance = self.keys.len(self.key, List)? - (rest.end - rest.start);
+        }
+        Ok(())
+    }
+
+    /// Returns the list from the present stretch on.
+    fn rest(&self) -> NameRange {
+        let whole = NameRange::of(List).read_from(self.from);
+        match self.stretches[..self.index].last() {
+            Some(passed) => whole.after(passed.last.clone()),
+            None => whole,
+        }
+    }
+
+    /// Returns the present stretch.
+    fn range(&self) -> NameRange {
+        let last = self.stretches.get(self.index).map(|stretch| Bound::Included(stretch.last.clone()));
+        match (last, self.from) {
+            (Some(end), End::First) => NameRange { end, ..self.rest() },
+            (Some(start), End::Last) => NameRange { start, ..self.rest() },
+            (None, _) => self.rest(),
+        }
+    }
+}
+
+impl Drop for ListSearch<'_> {
+    fn drop(&mut self) {
+        if !self.stretches.is_empty() {
+            let lists = &self.keys.searched.lists[self.from as usize];
+            lists.borrow_mut().insert(self.key.into(), mem::take(&mut self.stretches));
+        }
+    }
+}

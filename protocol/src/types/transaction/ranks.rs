@@ -1,0 +1,156 @@
+//! From the address of an element to its rank and back, by [`BlockCounts`]. These ranks follow the order of the addresses;
+//! [`span`](super::span) corrects them for long names.
+//!
+//! A transaction begins with the counts of the store, or else with one block. Its changes correct them, and its walks add fences.
+
+use std::cell::Cell;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use super::draft::Edit;
+use super::keyspace::Keyspace;
+use super::limits::Result;
+use crate::types::record::{BlockCounts, BlockCut, CollectionType, End, Key, Name, NameRange};
+use crate::types::view::Element;
+
+/// A walk leaves a fence after so many elements, or after more if it would leave more than [`MAX_CUTS`].
+const CUT_DISTANCE: u64 = 32;
+const MAX_CUTS: u64 = 1_024;
+/// With so many blocks, walks leave no more fences.
+const MAX_BLOCKS: usize = 32_768;
+
+/// The counts of the last unchanged collection that was read by rank. A changed one has them in its draft.
+#[derive(Default)]
+pub(super) struct LastCounts(Cell<Option<(Key, Arc<BlockCounts>)>>);
+
+impl Keyspace<'_> {
+    /// Returns the ranks of the elements in a part of a list or of a score index.
+    pub(super) fn ranks_in(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Range<u64>> {
+        let whole = NameRange::in_order(kind);
+        let start = match &range.start {
+            _ if range.start == whole.start => 0,
+            Bound::Unbounded => 0,
+            Bound::Included(first) => self.count_below(key, kind, first, Name::lt)?,
+            Bound::Excluded(before) => self.count_below(key, kind, before, Name::le)?,
+        };
+        let end = match &range.end {
+            _ if range.end == whole.end => self.len(key, kind)?,
+            Bound::Unbounded => self.len(key, kind)?,
+            Bound::Included(last) => self.count_below(key, kind, last, Name::le)?,
+            Bound::Excluded(after) => self.count_below(key, kind, after, Name::lt)?,
+        };
+        Ok(start..end.max(start))
+    }
+
+    fn count_below(
+        &self,
+        key: &str,
+        kind: CollectionType,
+        bound: &Name,
+        is_below: fn(&Name, &Name) -> bool,
+    ) -> Result<u64> {
+        self.with_counts(key, kind, |counts| {
+            let block = counts.block_of(bound);
+            let first = counts.ranks(block).start;
+            let found =
+                self.search_block(key, counts, block, &[End::First, End::Last], |from, rank, element| {
+                    match (from, is_below(&element.ordered_address(), bound)) {
+                        (End::First, false) => Some(rank),
+                        (End::Last, true) => Some(rank + 1),
+                        _ => None,
+                    }
+                })?;
+            Ok(found.unwrap_or(first))
+        })
+    }
+
+    pub(super) fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
+        self.with_counts(key, kind, |counts| {
+            let Some(block) = counts.block_at(wanted) else { return Ok(None) };
+            let ranks = counts.ranks(block);
+            let nearer = if wanted - ranks.start < ranks.end - wanted { End::First } else { End::Last };
+            self.search_block(key, counts, block, &[nearer], |_, rank, element| (rank == wanted).then_some(element))
+        })
+    }
+
+    /// Walks into a block from these ends in turn, until `check` returns something for an element and its rank.
+    fn search_block<T>(
+        &self,
+        key: &str,
+        counts: &mut Arc<BlockCounts>,
+        block: usize,
+        ends: &[End],
+        check: impl Fn(End, u64, Element) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let ranks = counts.ranks(block);
+        let count = ranks.end - ranks.start;
+        let walk = |from: &End| self.elements(key, counts.kind(), &counts.range(block).read_from(*from));
+        let mut walks = ends.iter().map(walk).collect::<Result<Vec<_>>>()?;
+        let cut_distance = CUT_DISTANCE.max(count / MAX_CUTS);
+        let mut cuts = Vec::new();
+        for distance in 0..count {
+            for (from, walk) in ends.iter().zip(&mut walks) {
+                let Some(element) = walk.next().transpose()? else { return Ok(None) };
+                let before = if *from == End::First { distance } else { count - 1 - distance };
+                if distance > 0 && distance % cut_distance == 0 && counts.blocks().len() < MAX_BLOCKS {
+                    cuts.push(BlockCut { before, fence: element.ordered_address() });
+                }
+                let Some(found) = check(*from, ranks.start + before, element) else { continue };
+                if !cuts.is_empty() {
+                    cuts.sort_unstable_by_key(|cut| cut.before);
+                    Arc::make_mut(counts).split(block, &cuts);
+                }
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Calls `read` with the counts of the shown elements, all of which are known. An empty collection gives the default.
+    fn with_counts<T: Default>(
+        &self,
+        key: &str,
+        kind: CollectionType,
+        read: impl FnOnce(&mut Arc<BlockCounts>) -> Result<T>,
+    ) -> Result<T> {
+        let length = self.len(key, kind)?;
+        if length == 0 {
+            return Ok(T::default());
+        }
+        let kept = match self.edit_of(key) {
+            Edit::Elements(draft) => draft.counts.take(),
+            _ => self.last_counts.0.take().filter(|(other, _)| **other == *key).map(|(_, counts)| counts),
+        };
+        let mut counts = kept.map_or_else(|| self.first_counts(key, kind, length), Ok)?;
+        debug_assert_eq!(counts.total(), length);
+        let result = read(&mut counts);
+        match self.edit_of(key) {
+            Edit::Elements(draft) => draft.counts.set(Some(counts)),
+            _ => self.last_counts.0.set(Some((key.into(), counts))),
+        }
+        result
+    }
+
+    fn first_counts(&self, key: &str, kind: CollectionType, length: u64) -> Result<Arc<BlockCounts>> {
+        let mut counts = Arc::new(BlockCounts::new(kind, BlockCounts::DEFAULT_CAPACITY));
+        if let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref())
+            && let Some(stored) = self.records.block_counts(key, kind)?
+            && stored.hold_for(&collection, &self.stored(key)?.tally)
+        {
+            counts = stored;
+            if let Edit::Elements(draft) = self.edit_of(key) {
+                draft.correct(Arc::make_mut(&mut counts));
+            }
+        }
+        let unknown = Vec::from_iter(counts.blocks().filter(|block| counts.count(*block).is_none()));
+        if let Some((last, others)) = unknown.split_last() {
+            let counts = Arc::make_mut(&mut counts);
+            for block in others {
+                let elements = self.elements(key, kind, &counts.range(*block))?;
+                counts.set(*block, Some(elements.map(|element| element.and(Ok(1))).sum::<Result<_>>()?));
+            }
+            counts.set(*last, Some(length.saturating_sub(counts.total())));
+        }
+        Ok(counts)
+    }
+}

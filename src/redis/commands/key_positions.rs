@@ -1,0 +1,82 @@
+//! Which arguments of a command are keys.
+
+use std::ops::Range;
+
+use crate::redis::framing::Words;
+use crate::redis::numbers::integer;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyPositions {
+    NoKeys,
+    /// The first argument.
+    OneKey,
+    /// The first two arguments.
+    TwoKeys,
+    AllKeys,
+    AllButLast,
+    /// Keys and values take turns.
+    Pairs,
+    /// The argument with this index says how many keys follow it.
+    Counted(usize),
+    /// A key, a number, and so many more keys.
+    KeyAndCounted,
+    /// The first argument is a shard channel. That is no key, but `COMMAND INFO` shows it as one.
+    Channel,
+    /// All arguments are shard channels.
+    Channels,
+}
+
+impl KeyPositions {
+    /// Returns the fixed positions as `COMMAND INFO` has them: the first word, the last word, and the step. The command's
+    /// name is word 0, and its last word is -1.
+    pub(super) fn fixed(self) -> [i64; 3] {
+        match self {
+            Self::NoKeys | Self::Counted(_) => [0, 0, 0],
+            Self::OneKey | Self::KeyAndCounted | Self::Channel => [1, 1, 1],
+            Self::TwoKeys => [1, 2, 1],
+            Self::AllKeys | Self::Channels => [1, -1, 1],
+            Self::AllButLast => [1, -2, 1],
+            Self::Pairs => [1, -1, 2],
+        }
+    }
+
+    pub(super) fn has_keys(self) -> bool {
+        !matches!(self, Self::NoKeys | Self::Channel | Self::Channels)
+    }
+
+    /// Returns the index of the argument that counts keys.
+    pub(super) fn count_index(self) -> Option<usize> {
+        match self {
+            Self::Counted(index) => Some(index),
+            Self::KeyAndCounted => Some(1),
+            _ => None,
+        }
+    }
+
+    /// Iterates over the keys or the shard channels. There are none if the number of keys is invalid.
+    pub(super) fn select(self, args: Words<'_>) -> impl Iterator<Item = &[u8]> {
+        let range = self.range(&args).unwrap_or_default();
+        let step = if self == Self::Pairs { 2 } else { 1 };
+        let within = args.enumerate().take(range.end).skip(range.start).step_by(step);
+        within.filter(move |(index, _)| Some(*index) != self.count_index()).map(|(_, key)| key)
+    }
+
+    /// Returns the indexes from the first key to the last.
+    fn range(self, args: &Words) -> Option<Range<usize>> {
+        Some(match self {
+            Self::NoKeys => 0..0,
+            Self::OneKey | Self::Channel => 0..1,
+            Self::TwoKeys => 0..2,
+            Self::AllKeys | Self::Pairs | Self::Channels => 0..args.len(),
+            Self::AllButLast => 0..args.len().checked_sub(1)?,
+            Self::Counted(index) => counted(args.clone(), index)?,
+            Self::KeyAndCounted => 0..counted(args.clone(), 1)?.end,
+        })
+    }
+}
+
+/// Returns the indexes of the keys whose number is the argument `index`.
+fn counted(mut args: Words, index: usize) -> Option<Range<usize>> {
+    let count = usize::try_from(integer(args.nth(index)?)?).ok()?;
+    (1..=args.len()).contains(&count).then(|| index + 1..index + 1 + count)
+}

@@ -1,0 +1,231 @@
+//! The elements of a reply, or of a result that a command stores. They lie in one buffer, so that a million of them take
+//! about as much memory as their encoding.
+
+use std::hash::BuildHasher;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+use super::error::Result;
+use super::numbers::integer;
+use super::reply::{Reply, Resp};
+use super::turn::Turn;
+use crate::types::{CollectionType, Element, KeyspaceError, MAX_SORTED_ELEMENTS, Score};
+
+/// What an element counts towards the limit of a reply, besides its name and value.
+pub(super) const ELEMENT_BYTES: usize = 16;
+/// A list with room for so many short elements seldom has to grow.
+const USUAL_ELEMENTS: usize = 16;
+
+/// What a list keeps of each element.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Columns {
+    Names,
+    Values,
+    NamesAndValues,
+    NamesAndScores,
+}
+
+impl Columns {
+    pub(super) fn of(kind: CollectionType, with_values: bool) -> Self {
+        match kind {
+            CollectionType::List => Self::Values,
+            CollectionType::Hash if with_values => Self::NamesAndValues,
+            CollectionType::SortedSet if with_values => Self::NamesAndScores,
+            _ => Self::Names,
+        }
+    }
+
+    pub(super) fn count(self) -> usize {
+        if let Self::Names | Self::Values = self { 1 } else { 2 }
+    }
+}
+
+/// How a reply groups the elements.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Grouping {
+    /// All columns of all elements in one array.
+    Flat,
+    /// An array with an array for each element.
+    Nested,
+    Set,
+    Map,
+}
+
+/// One column of one element.
+pub(super) enum ElementPart<'a> {
+    Bytes(&'a [u8]),
+    Score(Score),
+}
+
+impl From<ElementPart<'_>> for Reply {
+    fn from(part: ElementPart<'_>) -> Self {
+        match part {
+            ElementPart::Bytes(bytes) => bytes.into(),
+            ElementPart::Score(score) => score.into(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ElementList {
+    pub(super) columns: Columns,
+    bytes: Vec<u8>,
+    offsets: Vec<ElementOffsets>,
+}
+
+/// The limit of a reply is far below 4 GiB.
+#[derive(Clone, Copy, Debug)]
+struct ElementOffsets {
+    name: u32,
+    value: u32,
+    end: u32,
+}
+
+impl ElementOffsets {
+    fn name(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.name as usize..self.value as usize]
+    }
+
+    fn value(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.value as usize..self.end as usize]
+    }
+
+    fn score(self, bytes: &[u8]) -> Score {
+        Score::from_bytes(self.value(bytes)).unwrap_or(Score::ZERO)
+    }
+}
+
+impl ElementList {
+    pub(super) fn new(columns: Columns) -> Self {
+        Self { columns, bytes: Vec::with_capacity(64 * USUAL_ELEMENTS), offsets: Vec::with_capacity(USUAL_ELEMENTS) }
+    }
+
+    pub(super) fn of(
+        turn: &Turn,
+        columns: Columns,
+        elements: impl Iterator<Item = Result<Element, KeyspaceError>>,
+    ) -> Result<Self> {
+        let mut list = Self::new(columns);
+        for element in elements {
+            let Element { name, value, .. } = element?;
+            list.push(turn, &name, &value)?;
+        }
+        Ok(list)
+    }
+
+    /// Refuses to add to a list that is over the limit of a reply already.
+    pub(super) fn push(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<()> {
+        turn.check_reply(self.bytes.len() + self.len() * ELEMENT_BYTES)?;
+        let start = self.bytes.len() as u32;
+        if self.columns != Columns::Values {
+            self.bytes.extend_from_slice(name);
+        }
+        let middle = self.bytes.len() as u32;
+        if self.columns != Columns::Names {
+            self.bytes.extend_from_slice(value);
+        }
+        self.offsets.push(ElementOffsets { name: start, value: middle, end: self.bytes.len() as u32 });
+        Ok(())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.offsets.len()
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.offsets.iter().map(|element| element.name(&self.bytes))
+    }
+
+    pub(super) fn score(&self, index: usize) -> Score {
+        self.offsets[index].score(&self.bytes)
+    }
+
+    pub(super) fn set_score(&mut self, index: usize, score: Score) {
+        let ElementOffsets { value, end, .. } = self.offsets[index];
+        self.bytes[value as usize..end as usize].copy_from_slice(&score.to_bytes());
+    }
+
+    /// Iterates over the elements, and for each over its columns.
+    pub(super) fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = ElementPart<'_>>> {
+        self.offsets.iter().map(|element| {
+            let name = ElementPart::Bytes(element.name(&self.bytes));
+            let value = ElementPart::Bytes(element.value(&self.bytes));
+            let (first, second) = match self.columns {
+                Columns::Names => (name, None),
+                Columns::Values => (value, None),
+                Columns::NamesAndValues => (name, Some(value)),
+                Columns::NamesAndScores => (name, Some(ElementPart::Score(element.score(&self.bytes)))),
+            };
+            std::iter::once(first).chain(second)
+        })
+    }
+
+    /// Returns at least the length of the elements' encoding.
+    pub(super) fn max_encoded_bytes(&self) -> usize {
+        let framing = match self.columns {
+            Columns::Names | Columns::Values => "$99\r\n\r\n".len(),
+            Columns::NamesAndValues => "*2\r\n$99\r\n\r\n$99\r\n\r\n".len(),
+            Columns::NamesAndScores => {
+                "*2\r\n$99\r\n\r\n$24\r\n-2.2250738585072014e-308\r\n".len() - size_of::<Score>()
+            }
+        };
+        // The length of a longer string has at most one more digit for each 100 bytes.
+        self.bytes.len() + self.bytes.len() / 100 + self.len() * framing
+    }
+
+    pub(super) fn reverse(&mut self) {
+        self.offsets.reverse();
+    }
+
+    pub(super) fn shuffle(&mut self) {
+        fastrand::shuffle(&mut self.offsets);
+    }
+
+    pub(super) fn sort_by_score(&mut self) {
+        // The bytes of scores have their order.
+        self.offsets.sort_unstable_by_key(|member| (member.value(&self.bytes), member.name(&self.bytes)));
+    }
+
+    /// Gives a small set of whole numbers the order that it has in Redis.
+    pub(super) fn sort_numbers(&mut self) {
+        if self.len() <= MAX_SORTED_ELEMENTS && self.names().all(|name| integer(name).is_some()) {
+            self.offsets.sort_by_cached_key(|member| integer(member.name(&self.bytes)));
+        }
+    }
+
+    pub(super) fn grouped(self, grouping: Grouping) -> Reply {
+        Reply::Elements(self.into(), grouping)
+    }
+
+    /// Replies with an array. RESP3 has two columns in pairs.
+    pub(super) fn listed(self, resp: Resp) -> Reply {
+        let has_pairs = resp == Resp::Three && self.columns.count() == 2;
+        self.grouped(if has_pairs { Grouping::Nested } else { Grouping::Flat })
+    }
+}
+
+/// A list in which no name is repeated.
+pub(super) struct DistinctElements {
+    pub(super) list: ElementList,
+    indexes: HashTable<u32>,
+    hasher: RandomState,
+}
+
+impl DistinctElements {
+    pub(super) fn new(columns: Columns) -> Self {
+        Self { list: ElementList::new(columns), indexes: HashTable::new(), hasher: RandomState::default() }
+    }
+
+    /// If the list has this name already, returns its index and adds nothing.
+    pub(super) fn insert(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<Option<usize>> {
+        let Self { list, indexes, hasher } = self;
+        let name_at = |index: &u32| list.offsets[*index as usize].name(&list.bytes);
+        let hash = hasher.hash_one(name);
+        if let Some(index) = indexes.find(hash, |index| name_at(index) == name) {
+            return Ok(Some(*index as usize));
+        }
+        indexes.insert_unique(hash, list.len() as u32, |index| hasher.hash_one(name_at(index)));
+        list.push(turn, name, value).map(|()| None)
+    }
+}

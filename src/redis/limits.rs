@@ -1,0 +1,93 @@
+//! The limits of the Redis port, and the record of their refusals. Many libraries hide an error and try again for ever, so
+//! the node must tell its operator.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use prometheus::IntCounterVec;
+
+use super::error::{CommandError, LimitRefusal};
+use super::scripts::ScriptLimits;
+use crate::types::KeyspaceLimits;
+
+pub(super) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
+/// Stands for the setting of a limit that has none.
+pub(super) const FIXED: &str = "fixed";
+
+/// All that a refusal can name.
+pub(super) const SETTINGS: [&str; 10] = [
+    "CAUSEWAY_MAX_BODIES_BYTES",
+    "CAUSEWAY_MAX_ENTRIES",
+    "CAUSEWAY_MAX_KEY_BYTES",
+    "CAUSEWAY_MAX_PUBSUB_BYTES",
+    "CAUSEWAY_MAX_REQUEST_BYTES",
+    RESULT_SETTING,
+    "CAUSEWAY_MAX_SCRIPT_BYTES",
+    "CAUSEWAY_MAX_SCRIPT_MS",
+    "CAUSEWAY_MAX_VALUE_BYTES",
+    FIXED,
+];
+
+const MIN_TRANSACTION_TIME: Duration = Duration::from_secs(5);
+/// The least time between two log lines about one setting.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug)]
+pub struct RedisLimits {
+    /// Bytes of a written key.
+    pub key_bytes: usize,
+    /// Bytes of a written value, and of the name or the value of an element.
+    pub value_bytes: usize,
+    /// Bytes of a command, and of the commands of a transaction.
+    pub request_bytes: usize,
+    /// Keys of a command, and of an op.
+    pub entries: usize,
+    /// Bytes of an op, and of a reply without its last value.
+    pub result_bytes: usize,
+    pub scripts: ScriptLimits,
+}
+
+impl RedisLimits {
+    pub(super) fn of_keyspace(&self) -> KeyspaceLimits {
+        let Self { key_bytes, value_bytes, entries, result_bytes, .. } = *self;
+        KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: result_bytes }
+    }
+
+    /// Returns how long `EXEC` may keep all other writes waiting.
+    pub(super) fn transaction_time(&self) -> Duration {
+        self.scripts.time.max(MIN_TRANSACTION_TIME)
+    }
+
+    /// Returns the size of each part of a command that works in parts, such as a scan or a removal.
+    pub(super) fn part_bytes(&self) -> usize {
+        (self.result_bytes / 10).min(8 << 20)
+    }
+}
+
+/// Counts and logs the refusals by limits.
+#[derive(Debug)]
+pub(super) struct RefusalLog {
+    counts: IntCounterVec,
+    last_lines: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+impl RefusalLog {
+    pub(super) fn new(counts: IntCounterVec) -> Self {
+        Self { counts, last_lines: Mutex::default() }
+    }
+
+    /// Ignores other errors.
+    pub(super) fn note(&self, error: &CommandError) {
+        let Some(LimitRefusal { setting, command, key }) = error.limit.as_deref() else { return };
+        debug_assert!(SETTINGS.contains(setting), "{setting}");
+        let count = self.counts.with_label_values(&[setting]);
+        count.inc();
+        let mut last_lines = self.last_lines.lock();
+        if last_lines.get(setting).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
+            last_lines.insert(setting, Instant::now());
+            let refusals = count.get();
+            tracing::warn!(command, key, setting, refusals, "a limit refused a Redis command: {}", error.message);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Compiles Lua 5.1 for Luau.
+//!
+//! Luau refuses some valid Lua 5.1, and gives some another meaning. So the source is first translated, token by token. Each
+//! token stays on its line. The functions with the prefix `_51_` are globals from `libraries/operators.lua`.
+//!
+//! | Lua 5.1 | Luau | why |
+//! |---|---|---|
+//! | `'App\user'` | `'Appuser'` | Luau has more escapes |
+//! | `function(...) f(arg) end` | `function(...) local arg = _51_pack(...) f(arg) end` | Luau has no `arg` |
+//! | `'at ' .. time` | `'at ' .. _51_text(time)` | Luau prints more digits |
+//! | `a .. b`, if the source has the word `__concat` | `_51_concat(a, b)` | a metamethod must get a number as such |
+//! | `#a`, if the source has the word `__len` | `_51_length(a)` | Luau calls the metamethod of a table |
+//! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau nests a chain, and limits the depth |
+//! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | the same |
+
+mod lexer;
+mod translator;
+
+use std::time::Duration;
+
+use self::translator::translate;
+use super::libraries::compiler;
+
+pub(super) const MAX_SOURCE_BYTES: usize = 1 << 20;
+/// The limit for a source that is not Lua 5.1, but may be Luau.
+const MAX_LUAU_BYTES: usize = 64 << 10;
+const TIME_PER_BYTE: Duration = Duration::from_nanos(250);
+
+/// With their arguments as locals, scripts can share read-only globals. This also makes the compiler ignore comments such as
+/// `--!optimize 2`.
+const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
+
+/// An error begins with the number of its line.
+type Result<T> = std::result::Result<T, String>;
+
+/// Estimates the time that compiling takes. It can't be interrupted.
+pub(super) fn expected_time(source: &[u8]) -> Duration {
+    TIME_PER_BYTE * source.len() as u32
+}
+
+/// Returns the bytecode of a function that takes `KEYS` and `ARGV`.
+pub(super) fn compile_script(source: &[u8]) -> Result<Vec<u8>> {
+    match translate(source) {
+        // In a function of its own, the script has all 200 locals, and an empty `...`.
+        Ok(code) => compile_luau(&[PREAMBLE, b"return (function(...) ", &code, b" end)()"].concat()),
+        Err(error) if source.len() <= MAX_LUAU_BYTES => compile_luau(&[PREAMBLE, source].concat()).or(Err(error)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the bytecode for `loadstring`.
+pub(super) fn compile_chunk(source: &[u8]) -> Result<Vec<u8>> {
+    compile_luau(&translate(source)?)
+}
+
+fn compile_luau(code: &[u8]) -> Result<Vec<u8>> {
+    // Folding of constants can make a thousand times as much bytecode as text, and its calls of built-in functions don't
+    // check the time.
+    compiler().set_optimization_level(0).compile(code).map_err(|error| match error {
+        mlua::Error::SyntaxError { message, .. } => message,
+        other => other.to_string(),
+    })
+}

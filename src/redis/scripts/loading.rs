@@ -1,0 +1,47 @@
+//! Puts the text of a script into the cache, within the limits.
+
+use std::sync::Arc;
+
+use super::cache::{Script, sha_of};
+use super::compiler::MAX_SOURCE_BYTES;
+use super::limits::StopReason;
+use super::run::past_limit;
+use crate::redis::call::Call;
+use crate::redis::error::{Need, Result, over_limit};
+use crate::redis::limits::FIXED;
+
+/// A longer script needs a long turn to be compiled.
+const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
+/// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
+const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
+
+/// Returns the script with this text. The cache keeps it while it has room.
+pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", FIXED));
+    }
+    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
+    if let Some(script) = cache.find(&sha) {
+        return Ok(script);
+    }
+    if source.len() > MAX_TRIAL_SOURCE_BYTES {
+        call.turn.require_long()?;
+    }
+    let max_memory_bytes = call.server.options.limits.scripts.memory_bytes;
+    if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.turn.take_script_memory() < max_memory_bytes {
+        return Err(Need::LargeTurn.into());
+    }
+    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
+        return Err(past_limit(call, StopReason::Time));
+    }
+    let script = Arc::new(Script::compile(sha, source)?);
+    cache.insert(script.clone());
+    Ok(script)
+}
+
+/// Returns the script with this text. No script of `EVAL` displaces it.
+pub(in crate::redis) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    let script = load(call, source)?;
+    call.server.scripts.cache.pin(&script);
+    Ok(script)
+}

@@ -1,0 +1,178 @@
+//! Turns: how much time and memory a batch may take.
+//!
+//! A batch begins in a *short* turn, which holds nobody up. One that needs more is dropped, and the
+//! [executor](super::executor) runs it again in a turn that it may have to wait for:
+//!
+//! | turn | allows | at a time |
+//! |---|---|---|
+//! | long, for a read | any number of steps, on a snapshot and a thread of its own | 4 |
+//! | long, for a script | the whole time limit | 1 |
+//! | large | a write, a reply and a script's memory up to their limits | 1 |
+//!
+//! A turn can be both long and large. It becomes large on the spot if no other is.
+
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep_until, timeout};
+
+use super::error::{CommandError, Need, Result, refusal, within};
+use super::limits::{RESULT_SETTING, RedisLimits};
+use crate::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
+
+/// The steps of a read in a short turn.
+pub(super) const SHORT_STEPS: u64 = 4_096;
+/// The time of a script in a short turn. A rate limiter needs a hundredth of it.
+const SHORT_SCRIPT: Duration = Duration::from_millis(2);
+/// A write or a reply of more bytes needs a large turn.
+pub(super) const ORDINARY_BYTES: usize = 16 << 20;
+/// The memory of a script without a large turn.
+const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
+
+/// A write of many small things takes much more memory than their bytes, so each counts so much more.
+pub(super) const KEY_OVERHEAD_BYTES: usize = 320;
+const ELEMENT_OVERHEAD_BYTES: usize = 128;
+
+/// How many long reads run at once, and how many scans in short turns.
+const READERS: usize = 4;
+/// After a script's long turn, the next one waits for as long as that one took beyond this. So a peer's push, which needs the
+/// owner before and after its commit, meets only one very long turn.
+const WITHOUT_PAUSE: Duration = Duration::from_millis(100);
+/// A script waits for its long turn at most so many times the time limit.
+const WAIT_FACTOR: u32 = 10;
+
+/// The queues for turns.
+pub(super) struct Turns {
+    scans: Arc<Semaphore>,
+    long_reads: Arc<Semaphore>,
+    /// Holds the time at which the next one may begin.
+    long_script: Arc<Mutex<Option<Instant>>>,
+    large: Arc<Mutex<()>>,
+}
+
+/// What a batch has waited for. It keeps that until its write is durable.
+#[derive(Default)]
+pub(super) struct TurnPermits {
+    pub(super) is_long: bool,
+    reader: Option<OwnedSemaphorePermit>,
+    script: Option<LongScriptPermit>,
+    large: OnceCell<OwnedMutexGuard<()>>,
+}
+
+struct LongScriptPermit {
+    next: OwnedMutexGuard<Option<Instant>>,
+    began: Instant,
+}
+
+impl Drop for LongScriptPermit {
+    fn drop(&mut self) {
+        *self.next = self.began.elapsed().checked_sub(WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
+    }
+}
+
+impl Turns {
+    pub(super) fn new() -> Self {
+        let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
+        Self { scans, long_reads, long_script: Arc::default(), large: Arc::default() }
+    }
+
+    pub(super) fn runs_long_script(&self) -> bool {
+        self.long_script.try_lock().is_err()
+    }
+
+    /// Call before the other waits. Their permits' holders never wait for this one, so there is no deadlock.
+    pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits) {
+        permits.large = self.large.clone().lock_owned().await.into();
+    }
+
+    pub(super) async fn wait_for_reader(&self, permits: &mut TurnPermits) {
+        let readers = if permits.is_long { &self.long_reads } else { &self.scans };
+        permits.reader = readers.clone().acquire_owned().await.ok();
+    }
+
+    pub(super) async fn wait_for_long_script(&self, permits: &mut TurnPermits, limit: Duration) -> Result<()> {
+        let Ok(next) = timeout(WAIT_FACTOR * limit, self.long_script.clone().lock_owned()).await else {
+            let busy = refusal("BUSY", "too many slow scripts wait for their turn; this one wrote nothing");
+            return Err(busy.by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
+        };
+        if let Some(next) = *next {
+            sleep_until(next.into()).await;
+        }
+        permits.script = Some(LongScriptPermit { next, began: Instant::now() });
+        Ok(())
+    }
+}
+
+/// The turn of a running batch.
+pub(super) struct Turn<'a> {
+    turns: &'a Turns,
+    limits: &'a RedisLimits,
+    permits: &'a TurnPermits,
+    /// Why the node takes no writes, if scripts run on a snapshot for that reason.
+    pub(super) write_refusal: Option<CommandError>,
+    /// The number of the keyspace's steps at which the running read needs a long turn.
+    pub(super) last_step: Cell<Option<u64>>,
+    /// When the running script or transaction must end.
+    pub(super) deadline: Cell<Option<Instant>>,
+}
+
+impl<'a> Turn<'a> {
+    pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits) -> Self {
+        Self { turns, limits, permits, write_refusal: None, last_step: None.into(), deadline: None.into() }
+    }
+
+    pub(super) fn is_long(&self) -> bool {
+        self.permits.is_long
+    }
+
+    pub(super) fn require_long(&self) -> Result<()> {
+        if self.is_long() { Ok(()) } else { Err(Need::LongTurn.into()) }
+    }
+
+    /// Returns whether the turn is large afterwards.
+    fn become_large(&self) -> bool {
+        let own = &self.permits.large;
+        own.get().is_some() || self.turns.large.clone().try_lock_owned().is_ok_and(|permit| own.set(permit).is_ok())
+    }
+
+    pub(super) fn script_time(&self) -> Duration {
+        if self.is_long() { self.limits.scripts.time } else { SHORT_SCRIPT }
+    }
+
+    /// Returns the memory for a script that is about to begin. It can't get more later.
+    pub(super) fn take_script_memory(&self) -> usize {
+        let limit = self.limits.scripts.memory_bytes;
+        if self.is_long() && self.become_large() { limit } else { limit.min(ORDINARY_SCRIPT_BYTES) }
+    }
+
+    /// Checks whether a reply that has so many bytes may grow.
+    pub(super) fn check_reply(&self, bytes: usize) -> Result<()> {
+        within(bytes, self.limits.result_bytes, "bytes in a reply", RESULT_SETTING)?;
+        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(Need::LargeTurn.into()) }
+    }
+}
+
+impl Supervisor for Turn<'_> {
+    fn check_steps(&self, steps: u64) -> Result<(), KeyspaceError> {
+        if self.last_step.get().is_some_and(|last| steps > last) {
+            Err(KeyspaceError::Interrupted(Interruption::Steps))
+        } else if self.deadline.get().is_some_and(|deadline| Instant::now() > deadline) {
+            Err(KeyspaceError::Interrupted(Interruption::Time))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_op(&self, size: OpSize) -> Result<(), KeyspaceError> {
+        let bytes = size.bytes + size.keys * KEY_OVERHEAD_BYTES + size.elements * ELEMENT_OVERHEAD_BYTES;
+        if bytes > self.limits.result_bytes {
+            Err(KeyspaceError::OverLimit(Limit::OpBytes, self.limits.result_bytes))
+        } else if bytes <= ORDINARY_BYTES || self.become_large() {
+            Ok(())
+        } else {
+            Err(KeyspaceError::Interrupted(Interruption::Memory))
+        }
+    }
+}

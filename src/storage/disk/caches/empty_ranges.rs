@@ -1,0 +1,348 @@
+//! Ranges of keys that hold nothing but tombstones, as a queue leaves them. A [`Listing`] that took long to cross such a range
+//! records it. Later listings read around it, in both directions. A write into the range cuts it. A bulk removal records
+//! its ranges at once.
+//!
+//! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
+const MIN_SCAN: Duration = Duration::from_micros(100);
+
+/// A range that took so long counts like that of a bulk removal, with a record for each microsecond.
+const LONG_SCAN: Duration = Duration::from_millis(50);
+
+/// When there are more ranges, the half that saves least is dropped: by removed records, then by age.
+const MAX_RANGES: usize = 1_024;
+
+/// Skipping a range takes about as long as reading so many records. A range with more stays whole when writes cut it.
+const MIN_REMOVED: u64 = 64;
+
+/// So long after a bulk removal, compaction has usually dropped its records. The many small pieces of its ranges then only slow
+/// listings down, and are forgotten.
+const PIECES_KEPT: Duration = Duration::from_secs(300);
+const SMALL_PIECE_RECORDS: u64 = 65_536;
+
+/// A listing records ranges only until it has found so many keys at once, which spares a long one the readings of the clock.
+const RECORDING_KEYS: usize = 128;
+
+type Keys = Range<Vec<u8>>;
+
+pub(crate) struct EmptyRanges(Mutex<RangeState>);
+
+impl Default for EmptyRanges {
+    fn default() -> Self {
+        Self::with_limit(MAX_RANGES)
+    }
+}
+
+#[derive(Default)]
+struct RangeState {
+    max_ranges: usize,
+    /// The position of the last commit.
+    position: u64,
+    /// By their first key. They don't overlap.
+    ranges: BTreeMap<Vec<u8>, EmptyRange>,
+    /// The listings that may record a range, by id.
+    listings: BTreeMap<u64, RecordingListing>,
+    next_listing: u64,
+    forgets_pieces_at: Option<Instant>,
+}
+
+#[derive(Clone)]
+struct EmptyRange {
+    /// The first key after the range.
+    end: Vec<u8>,
+    /// The range is empty in all snapshots from this position on.
+    since: u64,
+    keeps: KeptPart,
+    /// About how many records bulk removals took from it.
+    removed: u64,
+}
+
+/// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
+/// Each of these then keeps only its outer part, so that many writes don't leave many ranges.
+#[derive(Clone, Copy, PartialEq)]
+enum KeptPart {
+    Lower,
+    Upper,
+    Both,
+}
+
+struct RecordingListing {
+    keys: Keys,
+    /// From the first to the last of these keys that were written since the listing began.
+    written: Option<Keys>,
+}
+
+fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Unbounded, Bound::Included(key))
+}
+
+impl RangeState {
+    /// Records a range, merged with those that it overlaps or adjoins.
+    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64) {
+        if start >= end {
+            return;
+        }
+        if let Some((before, other)) = self.ranges.range::<[u8], _>(up_to(&start)).next_back()
+            && other.end >= start
+        {
+            // With a later position, older snapshots could not use it.
+            if other.end >= end {
+                return;
+            }
+            start.clone_from(before);
+        }
+        while let Some(neighbour) = self.ranges.range::<Vec<u8>, _>(&start..=&end).next().map(|(key, _)| key.clone())
+            && let Some(other) = self.ranges.remove(&neighbour)
+        {
+            (end, since) = (end.max(other.end), since.max(other.since));
+            removed += other.removed;
+        }
+        if removed > 0 {
+            self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
+        }
+        self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed });
+    }
+
+    fn write(&mut self, key: &[u8]) {
+        self.cut(key);
+        for RecordingListing { keys, written } in self.listings.values_mut() {
+            if *keys.start <= *key && *key < *keys.end {
+                let Range { start, end } = written.take().unwrap_or_else(|| key.to_vec()..key.to_vec());
+                *written = Some(start.min(key.to_vec())..end.max(successor(key)));
+            }
+        }
+    }
+
+    /// Takes a written key out of the range that has it.
+    fn cut(&mut self, key: &[u8]) {
+        let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
+        let Some((start, range)) = around.map(|(start, range)| (start.clone(), range.clone())) else { return };
+        self.ranges.remove(&start);
+        let removed = range.removed.div_ceil(2);
+        let (lower, upper) = match removed {
+            MIN_REMOVED.. => (KeptPart::Both, KeptPart::Both),
+            _ => (KeptPart::Lower, KeptPart::Upper),
+        };
+        if range.keeps != KeptPart::Upper && *start < *key {
+            self.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: lower, removed });
+        }
+        if range.keeps != KeptPart::Lower && successor(key) < range.end {
+            self.insert(successor(key), EmptyRange { keeps: upper, removed, ..range });
+        }
+    }
+
+    fn insert(&mut self, start: Vec<u8>, range: EmptyRange) {
+        if self.ranges.len() >= self.max_ranges {
+            let mut worth: Vec<_> = self.ranges.values().map(|range| (range.removed, range.since)).collect();
+            let median = *worth.select_nth_unstable(self.max_ranges / 2).1;
+            self.ranges.retain(|_, range| (range.removed, range.since) > median);
+        }
+        self.ranges.insert(start, range);
+    }
+
+    /// Takes the first part off `rest` that the snapshot at `position` may have keys in. Also returns whether it skipped a range.
+    fn next_part(&self, rest: &mut Keys, is_reverse: bool, position: u64) -> (Keys, bool) {
+        let mut part = rest.clone();
+        let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position;
+        if is_reverse {
+            let before = self.ranges.range::<Vec<u8>, _>(..&rest.end).rev();
+            for (start, range) in before.take_while(|(_, range)| range.end > rest.start).filter(is_valid) {
+                if range.end < part.end {
+                    part.start.clone_from(&range.end);
+                    break;
+                }
+                part.end.clone_from(start);
+            }
+            let has_skipped = part.end != rest.end;
+            rest.end.clone_from(&part.start);
+            return (part, has_skipped);
+        }
+        let around = self.ranges.range::<Vec<u8>, _>(..&rest.start).next_back().filter(|(_, it)| it.end > rest.start);
+        for (start, range) in
+            around.into_iter().chain(self.ranges.range::<Vec<u8>, _>(&rest.start..&rest.end)).filter(is_valid)
+        {
+            if *start > part.start {
+                part.end.clone_from(start);
+                break;
+            }
+            part.start.clone_from(&range.end);
+        }
+        let has_skipped = part.start != rest.start;
+        rest.start.clone_from(&part.end);
+        (part, has_skipped)
+    }
+}
+
+impl EmptyRanges {
+    pub(crate) fn with_limit(max_ranges: usize) -> Self {
+        Self(RangeState { max_ranges, ..RangeState::default() }.into())
+    }
+
+    /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
+    pub(crate) fn removed(&self, position: u64, keys: Keys, records: u64) {
+        if records >= MIN_REMOVED {
+            self.0.lock().record(keys, position, records);
+        }
+    }
+
+    /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
+    pub(crate) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
+        let mut state = self.0.lock();
+        state.position = position;
+        if state.ranges.is_empty() && state.listings.is_empty() {
+            return;
+        }
+        if state.forgets_pieces_at.is_none() {
+            return keys.for_each(|key| state.write(key.as_ref()));
+        }
+        // A cut gives each part half of the removed records. That is far off if the keys come in order.
+        let mut keys = Vec::from_iter(keys);
+        fastrand::Rng::with_seed(position).shuffle(&mut keys);
+        keys.iter().for_each(|key| state.write(key.as_ref()));
+    }
+}
+
+/// The records of a range of keys in one snapshot. `R` reads a part of the range, in the listing's direction.
+pub(crate) struct Listing<R, I> {
+    ranges: Arc<EmptyRanges>,
+    read: R,
+    is_reverse: bool,
+    position: u64,
+    part: Option<I>,
+    /// The keys after those of `part`.
+    rest: Keys,
+    /// `None` if the listing records no more ranges, or if its snapshot was outdated when it began.
+    recording: Option<Recording>,
+}
+
+struct Recording {
+    id: u64,
+    /// The keys after the last one that was found.
+    ahead: Keys,
+    found: usize,
+    min_scan: Duration,
+}
+
+impl<R, I> Listing<R, I> {
+    pub(crate) fn new(ranges: Arc<EmptyRanges>, keys: Keys, is_reverse: bool, position: u64, read: R) -> Self {
+        let mut state = ranges.0.lock();
+        if state.forgets_pieces_at.take_if(|at| *at <= Instant::now()).is_some() {
+            state.ranges.retain(|_, range| !(1..SMALL_PIECE_RECORDS).contains(&std::mem::take(&mut range.removed)));
+        }
+        let recording = (state.position <= position).then(|| {
+            let id = state.next_listing;
+            state.next_listing += 1;
+            state.listings.insert(id, RecordingListing { keys: keys.clone(), written: None });
+            Recording { id, ahead: keys.clone(), found: 0, min_scan: MIN_SCAN }
+        });
+        drop(state);
+        Self { ranges, read, is_reverse, position, part: None, rest: keys, recording }
+    }
+
+    /// Returns the keys between the last one that was found and the next, or the end of the listing.
+    fn crossed(&self, next: Option<&[u8]>) -> Option<Keys> {
+        let Range { start, end } = self.recording.as_ref()?.ahead.clone();
+        let crossed = match next {
+            Some(key) if self.is_reverse => successor(key)..end,
+            Some(key) => start..key.to_vec(),
+            None => start..end,
+        };
+        (!crossed.is_empty()).then_some(crossed)
+    }
+
+    fn record(&self, crossed: Keys, removed: u64) {
+        let mut state = self.ranges.0.lock();
+        match self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone()) {
+            None => state.record(crossed, self.position, removed),
+            Some(written) => {
+                state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position, removed / 2);
+                state.record(written.end.max(crossed.start)..crossed.end, self.position, removed / 2);
+            }
+        }
+    }
+
+    /// Notes the next key, or the end of the listing.
+    fn found(&mut self, key: Option<&[u8]>, is_sparse: bool) {
+        let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
+        *found += usize::from(!is_sparse);
+        match key.filter(|_| *found < RECORDING_KEYS) {
+            Some(key) if self.is_reverse => key.clone_into(&mut ahead.end),
+            Some(key) => {
+                key.clone_into(&mut ahead.start);
+                ahead.start.push(0);
+            }
+            None => self.stop_recording(),
+        }
+    }
+
+    fn stop_recording(&mut self) {
+        if let Some(recording) = self.recording.take() {
+            self.ranges.0.lock().listings.remove(&recording.id);
+        }
+    }
+}
+
+impl<K, V, E, R, I> Iterator for Listing<R, I>
+where
+    K: AsRef<[u8]>,
+    R: FnMut(Range<&[u8]>) -> I,
+    I: Iterator<Item = Result<(K, V), E>>,
+{
+    type Item = I::Item;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let timer = self.recording.as_ref().map(|recording| (Instant::now(), recording.min_scan));
+        let mut has_skipped = false;
+        let next = loop {
+            let next = self.part.as_mut().and_then(Iterator::next);
+            if next.is_some() || self.rest.is_empty() {
+                break next;
+            }
+            let (part, skipped) = self.ranges.0.lock().next_part(&mut self.rest, self.is_reverse, self.position);
+            has_skipped |= skipped;
+            self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
+        };
+        let (Some((began, min_scan)), Ok(found)) = (timer, next.as_ref().map(Result::as_ref).transpose()) else {
+            self.stop_recording();
+            return next;
+        };
+        let key = found.map(|(key, _)| key.as_ref());
+        let took = began.elapsed();
+        let is_sparse = has_skipped || took >= min_scan;
+        if let Some(crossed) = is_sparse.then(|| self.crossed(key)).flatten() {
+            // A range that was skipped grows with each key that is deleted beside it. Another must be slow twice, because the
+            // thread may have waited for a processor or for the disk; unless a second read would cost too much.
+            let again = Instant::now();
+            if took >= LONG_SCAN {
+                self.record(crossed, took.as_micros() as u64);
+            } else if has_skipped
+                || ((self.read)(&*crossed.start..&*crossed.end).next().is_none() && again.elapsed() >= min_scan)
+            {
+                self.record(crossed, 0);
+            }
+        }
+        self.found(key, is_sparse);
+        next
+    }
+}
+
+impl<R, I> Drop for Listing<R, I> {
+    fn drop(&mut self) {
+        self.stop_recording();
+    }
+}
+
+#[cfg(test)]
+mod tests;

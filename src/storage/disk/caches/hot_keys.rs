@@ -1,0 +1,163 @@
+//! A versioned cache for the siblings or the elements of frequently read keys. Only reads add entries.
+//!
+//! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
+//! shard's lock only for one look-up.
+//!
+//! An entry is valid from the position at which it was read or written, until a commit writes the key. A commit
+//! replaces the entry *before* the commit becomes visible. So a reader of an older state may find an entry that is too
+//! new: it asks the engine. A reader adds an entry only if no commit has written to the shard since the state that it
+//! reads. Otherwise the key may have changed meanwhile, and the stale entry would stay.
+
+use std::hash::BuildHasher;
+
+use foldhash::quality::RandomState;
+use parking_lot::{Mutex, MutexGuard};
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+
+use crate::types::{Key, Sibling, Siblings};
+
+/// With the default settings, a shard has room for the largest value.
+const SHARDS: u64 = 32;
+/// The memory that an entry takes besides its text: a slot of the cache, allocations, fields of siblings.
+const ENTRY_BYTES: usize = 128;
+const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
+
+/// What a cache holds for a key.
+pub(crate) trait Cached: Clone {
+    fn memory_bytes(&self) -> usize;
+}
+
+impl Cached for Siblings {
+    fn memory_bytes(&self) -> usize {
+        self.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>() + size_of_val(self.tally.groups()) * 2
+    }
+}
+
+pub(crate) struct HotKeyCache<V = Siblings> {
+    shards: Vec<Mutex<CacheShard<V>>>,
+    hasher: RandomState,
+}
+
+struct CacheShard<V> {
+    /// The position of the last commit that wrote a key of this shard, cached or not.
+    changed: u64,
+    entries: Cache<Key, VersionedEntry<V>, StateWeighter>,
+}
+
+struct VersionedEntry<V> {
+    /// The value is valid from this position on.
+    position: u64,
+    value: V,
+}
+
+struct StateWeighter;
+
+impl<V: Cached> Weighter<Key, VersionedEntry<V>> for StateWeighter {
+    fn weight(&self, key: &Key, entry: &VersionedEntry<V>) -> u64 {
+        (ENTRY_BYTES + key.len() + entry.value.memory_bytes()) as u64
+    }
+}
+
+impl<V: Cached> HotKeyCache<V> {
+    pub(crate) fn new(bytes: u64) -> Self {
+        let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
+        let shard =
+            |_| CacheShard { changed: 0, entries: Cache::with_weighter(estimate, bytes / SHARDS, StateWeighter) };
+        Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
+    }
+
+    /// The value of `key` in the state at `position`, if it is cached.
+    pub(crate) fn get(&self, key: &str, position: u64) -> Option<V> {
+        self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
+    }
+
+    /// Caches a value that was read from the state at `position`, unless a later commit wrote to the shard.
+    pub(crate) fn keep(&self, key: &str, position: u64, value: &V) {
+        let mut shard = self.shard(key);
+        if shard.changed <= position {
+            shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
+        }
+    }
+
+    /// Updates the cache for a commit up to `position`, before that is visible. `None` if the new value is not known.
+    pub(crate) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
+        let mut shard = self.shard(key);
+        shard.changed = position;
+        match value {
+            None => drop(shard.entries.remove(key)),
+            // A change in place would not make room for a longer value.
+            Some(value) if shard.entries.contains_key(key) => {
+                shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard<V>> {
+        self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
+
+    fn written_at(position: u64) -> Siblings {
+        let dot = Origin::new(NodeId(0), Incarnation(1)).dot(position);
+        Siblings::new(vec![Sibling::new(dot, Hlc(position), position, "v".into())])
+    }
+
+    #[test]
+    fn cached_key_is_visible_from_its_read_version() {
+        let hot = HotKeyCache::new(1 << 20);
+        hot.keep("k", 3, &written_at(2));
+        assert_eq!(hot.get("k", 3), Some(written_at(2)));
+        assert_eq!(hot.get("k", 9), Some(written_at(2)));
+        assert_eq!(hot.get("k", 2), None, "nobody looked at what was there before");
+        assert_eq!(hot.get("other", 3), None);
+    }
+
+    #[test]
+    fn an_older_read_version_does_not_see_a_commit() {
+        let hot = HotKeyCache::new(1 << 20);
+        hot.keep("k", 3, &written_at(2));
+        hot.replace("k", 4, Some(&written_at(4)));
+        assert_eq!(hot.get("k", 3), None);
+        assert_eq!(hot.get("k", 4), Some(written_at(4)));
+    }
+
+    #[test]
+    fn stale_read_is_not_cached_after_a_commit() {
+        let hot = HotKeyCache::new(1 << 20);
+        hot.replace("k", 4, Some(&written_at(4)));
+        hot.keep("k", 3, &written_at(2));
+        assert_eq!(hot.get("k", 4), None);
+        hot.keep("k", 4, &written_at(4));
+        assert_eq!(hot.get("k", 4), Some(written_at(4)));
+    }
+
+    #[test]
+    fn absent_key_is_cached() {
+        let hot = HotKeyCache::new(1 << 20);
+        hot.keep("k", 3, &Siblings::default());
+        assert_eq!(hot.get("k", 3), Some(Siblings::default()));
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let hot = HotKeyCache::new(1 << 20);
+        for key in 0..100_000 {
+            hot.keep(&format!("key {key}"), 1, &written_at(1));
+        }
+        let weight = || hot.shards.iter().map(|shard| shard.lock().entries.weight()).sum::<u64>();
+        assert!(weight() <= 1 << 20 && weight() > 1 << 19, "{}", weight());
+        let longer =
+            Siblings::new(vec![Sibling { value: "v".repeat(2_000).into(), ..written_at(2).as_slice()[0].clone() }]);
+        for key in 0..100_000 {
+            hot.replace(&format!("key {key}"), 2, Some(&longer));
+        }
+        assert!(weight() <= 1 << 20, "{} after the values have grown", weight());
+    }
+}

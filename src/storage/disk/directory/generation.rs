@@ -1,0 +1,190 @@
+//! Generations of the keys, each an engine in its own directory. The op log names the present one. Others are being
+//! built, or were replaced and are still read by snapshots.
+//!
+//! Promises: the files of a generation that the log does not name are removed after its last reader. If the process is
+//! killed before that, the next start removes them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::LockedDirectory;
+use crate::storage::StorageError;
+use crate::storage::damage::{DamageCount, DamageTracker};
+use crate::storage::disk::DiskOptions;
+use crate::storage::disk::caches::empty_ranges::EmptyRanges;
+use crate::storage::disk::caches::hot_keys::HotKeyCache;
+use crate::storage::disk::caches::small::SmallCollection;
+use crate::storage::disk::engine::Engine;
+use crate::storage::disk::engine::strays::HiddenStrays;
+use crate::storage::disk::indexes::StaleRemovals;
+use crate::storage::files::{self, FileResult};
+
+/// The directory of the first generation.
+pub(crate) const KEYS: &str = "keys";
+
+pub(crate) struct Generation {
+    pub(crate) number: u64,
+    path: PathBuf,
+    /// `None` only while it is dropped.
+    engine: Option<Engine>,
+    /// Whether the log names it.
+    stays: AtomicBool,
+    remover: Arc<FileRemover>,
+}
+
+/// A generation that is read and written, with its caches.
+pub(crate) struct KeyStore {
+    pub(crate) generation: Generation,
+    pub(crate) hot: HotKeyCache,
+    pub(crate) small_collections: HotKeyCache<SmallCollection>,
+    pub(crate) empty_ranges: Arc<EmptyRanges>,
+    pub(crate) stale_removals: StaleRemovals,
+}
+
+/// Removes files on its own threads: a thread that serves requests may drop the last reader.
+#[derive(Default)]
+pub(crate) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
+
+/// The directory of all generations, and what each needs.
+pub(crate) struct Generations {
+    pub(crate) store: PathBuf,
+    pub(crate) directory: Arc<LockedDirectory>,
+    pub(crate) options: DiskOptions,
+    pub(crate) remover: Arc<FileRemover>,
+    pub(in crate::storage) found: DamageCount,
+}
+
+impl Generations {
+    /// Opens the generation that the log names. Creates it if it is the first and does not exist.
+    pub(crate) fn open(&self, number: u64) -> Result<Generation, StorageError> {
+        let path = path(&self.store, number);
+        if number > 0 && !path.try_exists().at(&path).map_err(StorageError::File)? {
+            return Err(StorageError::damaged("the store", format!("{} is missing", path.display())));
+        }
+        self.generation(number, path, true)
+    }
+
+    /// Creates an empty generation. Its files go with it, unless the log names it by then.
+    pub(crate) fn create(&self, number: u64) -> Result<Generation, StorageError> {
+        let path = path(&self.store, number);
+        files::remove_dir(&path).map_err(StorageError::File)?;
+        let generation = self.generation(number, path, false)?;
+        files::sync_dir(&self.store).map_err(StorageError::File)?;
+        Ok(generation)
+    }
+
+    fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
+        let _hidden = HiddenStrays::hide(&path).map_err(StorageError::File)?;
+        let engine =
+            Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
+        Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })
+    }
+
+    pub(crate) fn remove_others(&self, number: u64) -> io::Result<()> {
+        for found in files::entries(&self.store)?.iter().map(|entry| entry.path()) {
+            let other = found.extension().and_then(|number| number.to_str()?.parse().ok()).unwrap_or(0);
+            if other != number && found == path(&self.store, other) {
+                files::remove_dir(&found)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Generation {
+    pub(crate) fn engine(&self) -> &Engine {
+        self.engine.as_ref().expect("it is there until this is dropped")
+    }
+
+    /// Sets whether the log names it.
+    pub(crate) fn stays(&self, stays: bool) {
+        self.stays.store(stays, Ordering::SeqCst);
+    }
+}
+
+impl Drop for Generation {
+    fn drop(&mut self) {
+        if self.stays.load(Ordering::SeqCst) {
+            return;
+        }
+        let (engine, path) = (self.engine.take(), self.path.clone());
+        self.remover.begin(move || {
+            drop(engine);
+            if let Err(error) = files::remove_dir(&path) {
+                tracing::warn!(path = %path.display(), "can't remove an unused directory of keys: {error}");
+            }
+        });
+    }
+}
+
+impl KeyStore {
+    pub(crate) fn new(generation: Generation, options: DiskOptions) -> Self {
+        Self {
+            generation,
+            hot: HotKeyCache::new(options.hot_bytes),
+            small_collections: HotKeyCache::new(options.collection_bytes),
+            empty_ranges: Arc::default(),
+            stale_removals: StaleRemovals::default(),
+        }
+    }
+
+    pub(crate) fn engine(&self) -> &Engine {
+        self.generation.engine()
+    }
+}
+
+impl FileRemover {
+    pub(crate) fn begin(&self, work: impl FnOnce() + Send + 'static) {
+        match thread::Builder::new().name("remove".to_owned()).spawn(work) {
+            Ok(thread) => {
+                let mut threads = self.threads();
+                // Forgets finished threads: a store may outlive any number of generations.
+                threads.extract_if(.., |thread| thread.is_finished()).for_each(join);
+                threads.push(thread);
+            }
+            Err(error) => tracing::warn!("unused files stay until a restart: {error}"),
+        }
+    }
+
+    /// Waits for the deletions that have begun.
+    pub(crate) fn wait(&self) {
+        let threads = std::mem::take(&mut *self.threads());
+        threads.into_iter().for_each(join);
+    }
+
+    fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
+        self.0.lock()
+    }
+}
+
+fn join(thread: JoinHandle<()>) {
+    if thread.join().is_err() {
+        tracing::error!("a thread that removes unused files panicked");
+    }
+}
+
+fn path(store: &Path, number: u64) -> PathBuf {
+    if number == 0 { store.join(KEYS) } else { store.join(format!("{KEYS}.{number}")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finished_remover_threads_are_forgotten() {
+        let remover = FileRemover::default();
+        for _ in 0..3 {
+            remover.begin(|| {});
+            while remover.threads().iter().any(|thread| !thread.is_finished()) {
+                thread::yield_now();
+            }
+        }
+        assert_eq!(remover.threads().len(), 1);
+    }
+}

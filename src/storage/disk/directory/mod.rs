@@ -1,0 +1,319 @@
+//! The data directory: its identity, its lock, and durable changes to its files.
+
+pub(super) mod generation;
+mod hard_links;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::STORE;
+use crate::format::FormatError;
+use crate::format::identity::{self, StoredIdentity};
+use crate::storage::files::{self, FileResult};
+use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, StoredVersions};
+use crate::types::MinProtocol;
+
+/// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
+pub(super) const OLDEST_FORMAT: u32 = 3;
+
+/// The least format of an open directory. The format rises only when the data needs it, so that older releases can open
+/// the directory until then.
+pub(super) const BASE_FORMAT: u32 = 4;
+
+/// Adds [out-of-line values](super::values::out_of_line).
+pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
+
+/// Adds binary values, expiries, counters and maps.
+const PROTOCOL_3_FORMAT: u32 = 6;
+/// Adds [values in files of the log](super::values::value_files).
+pub(super) const POINTER_FORMAT: u32 = 7;
+/// Adds records of elements, and the other forms of protocol 4.
+const PROTOCOL_4_FORMAT: u32 = 8;
+/// Adds the forms of protocol 5.
+const PROTOCOL_5_FORMAT: u32 = 9;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_5_FORMAT;
+
+pub(super) const IDENTITY: &str = "identity";
+const UNFINISHED_IDENTITY: &str = "identity.new";
+const LOCK: &str = "lock";
+/// The subdirectory in which a backup is restored.
+pub(super) const RESTORING: &str = "causeway-restoring";
+
+/// What a start leaves if it is interrupted before it wrote the identity.
+const IGNORED_NAMES: [&str; 2] = [LOCK, UNFINISHED_IDENTITY];
+
+/// A directory that this process has locked.
+pub(crate) struct LockedDirectory {
+    path: PathBuf,
+    /// The content of the identity file.
+    identity: Mutex<StoredIdentity>,
+    has_hard_links: OnceLock<bool>,
+    /// Holds the lock while it is open.
+    _lock: File,
+}
+
+/// Locks the directory for this process, if it belongs to `identity`. An unused directory gets that identity.
+pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirectory, OpenError> {
+    // Checked before the lock is created, so that a refused directory stays as it was.
+    check(path, identity)?;
+    create_dir_durably(path).map_err(|error| io_error(path, error))?;
+    let lock = lock(path)?;
+    let stored = match check(path, identity)? {
+        Some(found) => {
+            remove_restored(path).map_err(|error| io_error(path, error))?;
+            found
+        }
+        None => begin(path, identity).map_err(|error| io_error(path, error))?,
+    };
+    Ok(LockedDirectory {
+        path: path.to_owned(),
+        identity: Mutex::new(stored),
+        has_hard_links: OnceLock::new(),
+        _lock: lock,
+    })
+}
+
+/// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished
+/// restore](super::rebuild::directory_builder).
+pub(super) fn reserve(path: &Path) -> Result<File, OpenError> {
+    let check = || match check_empty(path) {
+        Err(OpenError::Restoring { .. }) => Ok(()),
+        other => other,
+    };
+    check()?;
+    create_dir_durably(path).map_err(|error| io_error(path, error))?;
+    let lock = lock(path)?;
+    check()?;
+    Ok(lock)
+}
+
+/// Removes the subdirectory in which a backup was restored.
+pub(super) fn remove_restored(path: &Path) -> io::Result<()> {
+    files::remove_dir(&path.join(RESTORING))
+}
+
+impl LockedDirectory {
+    pub(super) fn log_id(&self) -> LogId {
+        LogId(self.identity().log)
+    }
+
+    pub(super) fn versions(&self) -> StoredVersions {
+        let identity = self.identity();
+        StoredVersions {
+            held: held_protocol(&identity),
+            began_empty: identity.began_empty,
+            peers: identity.peer_versions.clone(),
+        }
+    }
+
+    /// Raises the format to at least `to`. Must be called before anything is written that needs this format.
+    pub(super) fn raise_format(&self, to: u32) -> io::Result<()> {
+        let from = self.identity().format;
+        if from < to {
+            self.update(|identity| {
+                identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to == POINTER_FORMAT;
+                identity.format = identity.format.max(to);
+            })?;
+            tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
+        }
+        Ok(())
+    }
+
+    /// Must be called before an op or a sibling is written that needs this version of the protocol.
+    pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
+        match needed {
+            MinProtocol::V1 => Ok(()),
+            MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
+            MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
+            MinProtocol::V3 => {
+                self.raise_format(PROTOCOL_3_FORMAT)?;
+                if self.identity().is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
+            }
+        }
+    }
+
+    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so they
+    /// never close the way back to the release that a directory came from.
+    pub(super) fn allow_out_of_line(&self, needed: u32) -> bool {
+        let StoredIdentity { format, began_empty, .. } = *self.identity();
+        (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()
+    }
+
+    /// Whether records may point into files of the log. The first call tests the file system.
+    pub(super) fn allow_pointers(&self) -> bool {
+        *self.has_hard_links.get_or_init(|| hard_links::are_coherent(&self.path.join(STORE)))
+            && self.allow_out_of_line(POINTER_FORMAT)
+    }
+
+    pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
+        self.update(|identity| identity.peer_versions = peers)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
+        let mut identity = self.identity();
+        let mut changed = identity.clone();
+        change(&mut changed);
+        write_identity(&self.path, &changed)?;
+        *identity = changed;
+        Ok(())
+    }
+
+    fn identity(&self) -> MutexGuard<'_, StoredIdentity> {
+        // The value is only ever replaced as a whole.
+        self.identity.lock()
+    }
+}
+
+fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
+    match identity.format {
+        PROTOCOL_5_FORMAT.. => MinProtocol::V5,
+        PROTOCOL_4_FORMAT => MinProtocol::V4,
+        PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
+        _ => MinProtocol::V1,
+    }
+}
+
+/// Checks that the directory belongs to `identity`. Returns its identity file, or `None` if it is unused.
+fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>, OpenError> {
+    let bytes = match fs::read(path.join(IDENTITY)) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return check_empty(path).map(|()| None);
+        }
+        Err(error) => return Err(io_error(&path.join(IDENTITY), error)),
+    };
+    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: NEWEST_FORMAT };
+    let stored = identity::decode(&bytes).map_err(|error| match error {
+        FormatError::Version { found, .. } => newer(found.into()),
+        other => {
+            OpenError::Damaged { path: path.to_owned(), problem: format!("{}: {other}", path.join(IDENTITY).display()) }
+        }
+    })?;
+    let format = stored.format;
+    if format > NEWEST_FORMAT {
+        return Err(newer(format));
+    }
+    if format < OLDEST_FORMAT {
+        return Err(OpenError::OldFormat { path: path.to_owned(), found: format, oldest: OLDEST_FORMAT });
+    }
+    let found = StoreIdentity { cluster: stored.cluster.clone(), node: stored.node };
+    if found != *identity {
+        return Err(OpenError::OtherIdentity { path: path.to_owned(), found, expected: identity.clone() });
+    }
+    Ok(Some(stored))
+}
+
+/// Checks that a directory without an identity is unused.
+fn check_empty(path: &Path) -> Result<(), OpenError> {
+    let entries = files::entries(path).map_err(|error| io_error(path, error))?;
+    let names: BTreeSet<_> = entries.iter().map(|entry| entry.file_name()).collect();
+    let (path, has) = (path.to_owned(), |wanted: &str| names.iter().any(|name| name == wanted));
+    let restored: &[&str] = if has(RESTORING) { &[RESTORING, STORE] } else { &[] };
+    let foreign = names.iter().find(|name| !restored.iter().chain(&IGNORED_NAMES).any(|known| name == known));
+    match foreign {
+        _ if has(IDENTITY) => Err(OpenError::NotEmpty { path }),
+        Some(name) => Err(OpenError::Foreign { path, name: name.into() }),
+        None if has(RESTORING) => Err(OpenError::Restoring { path }),
+        None => Ok(()),
+    }
+}
+
+fn lock(path: &Path) -> Result<File, OpenError> {
+    files::check_writable(path).map_err(|error| io_error(path, error))?;
+    let lock = path.join(LOCK);
+    let open = File::options().create(true).truncate(false).write(true).open(&lock);
+    let file = open.map_err(|error| io_error(&lock, error))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(OpenError::InUse { path: path.to_owned() }),
+        Err(TryLockError::Error(error)) => Err(io_error(&lock, error)),
+    }
+}
+
+/// Writes the identity, with a new id for the log.
+fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
+    let log = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+    let StoreIdentity { cluster, node } = identity.clone();
+    let stored = StoredIdentity {
+        format: BASE_FORMAT,
+        cluster,
+        node,
+        log,
+        began_empty: true,
+        peer_versions: BTreeMap::new(),
+        is_plain: false,
+    };
+    write_identity(path, &stored)?;
+    Ok(stored)
+}
+
+/// Writes the identity atomically.
+fn write_identity(path: &Path, stored: &StoredIdentity) -> io::Result<()> {
+    files::create(path, UNFINISHED_IDENTITY, &path.join(IDENTITY), &identity::encode(stored)).map(drop)
+}
+
+/// Creates a directory and all missing ones above it, durably.
+fn create_dir_durably(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    create_dir_durably(parent)?;
+    match fs::create_dir(path) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error).at(path),
+        _ => files::sync_dir(parent),
+    }
+}
+
+/// The disk space that the store in a directory takes. A file with several names counts once.
+pub(super) fn bytes(path: &Path) -> io::Result<u64> {
+    bytes_without(&path.join(STORE), &mut BTreeSet::new())
+}
+
+fn bytes_without(path: &Path, counted: &mut BTreeSet<u64>) -> io::Result<u64> {
+    let mut total = 0;
+    for entry in files::entries(path)? {
+        // The engine may remove files meanwhile.
+        let inside = entry.metadata().and_then(|metadata| match metadata {
+            _ if metadata.is_dir() => bytes_without(&entry.path(), counted),
+            _ if metadata.nlink() > 1 && !counted.insert(metadata.ino()) => Ok(0),
+            _ => Ok(metadata.blocks() * BLOCK_BYTES),
+        });
+        total += match inside {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            other => other.at(&entry.path())?,
+        };
+    }
+    Ok(total)
+}
+
+/// The unit of `st_blocks` in POSIX, whatever the file system's block size.
+const BLOCK_BYTES: u64 = 512;
+
+/// The size and free space of the file system that holds a directory.
+pub(super) fn space(path: &Path) -> io::Result<DiskSpace> {
+    let found = rustix::fs::statvfs(path).at(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok(DiskSpace { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
+}
+
+/// `path` is named if the error names no file itself.
+pub(super) fn io_error(path: &Path, error: io::Error) -> OpenError {
+    OpenError::Io { source: files::named(path, error) }
+}
+
+/// Converts an error of a store into one of opening it.
+pub(super) fn unusable(path: &Path, error: StorageError) -> OpenError {
+    let path = path.to_owned();
+    match error {
+        StorageError::Engine(problem) | StorageError::Unfit(problem) => OpenError::Engine { path, problem },
+        StorageError::File(error) => io_error(&path, error),
+        damaged @ StorageError::Damaged { .. } => OpenError::Damaged { path, problem: damaged.to_string() },
+    }
+}

@@ -1,0 +1,240 @@
+//! The [`BlockCounts`] of large lists and sorted sets. Each write corrects them, and walks over the blocks that have become too
+//! large or unknown. It leaves the rest of a long walk to the task that sweeps.
+//!
+//! All counts are in memory, at less than a byte for an element with a short name, and each read version has its own. The changed
+//! ones are saved with each checkpoint, and a replay corrects them like any write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::layout::{ElementPlace, ElementPrefix};
+use super::read::ElementWalk;
+use crate::format;
+use crate::replica::{AppliedRemoval, RecordChange};
+use crate::storage::StorageError;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{Engine, EngineWrite};
+use crate::storage::disk::record::{RecordKey, RecordRange};
+use crate::types::{BlockCounts, BlockCut, CollectionType, RecordClass, Siblings};
+
+/// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
+const MIN_BLOCKS: u64 = 2;
+/// A write walks over the records of so many blocks of a collection, and over two more records for each that it changes.
+const WALKED_BLOCKS: u64 = 4;
+/// Reading so many bytes of a value counts as one more record.
+const BYTES_PER_RECORD: usize = 4 << 10;
+
+pub(super) type CountsId = (ElementPrefix, CollectionType);
+
+pub(crate) struct CountsUpkeep {
+    min_capacity: u64,
+    /// The counts that were changed or dropped since the last checkpoint.
+    unsaved: Mutex<BTreeSet<CountsId>>,
+    /// The counts that have blocks to walk over.
+    unfinished: Mutex<BTreeSet<CountsId>>,
+}
+
+impl CountsUpkeep {
+    pub(crate) fn new(min_capacity: u64) -> Self {
+        Self { min_capacity, unsaved: Mutex::default(), unfinished: Mutex::default() }
+    }
+
+    pub(crate) fn unfinished(&self) -> usize {
+        self.unfinished.lock().len()
+    }
+}
+
+/// What one write did to a list or a sorted set.
+#[derive(Default)]
+struct OrderChanges<'a> {
+    removals: Vec<&'a AppliedRemoval>,
+    records: Vec<&'a RecordChange>,
+    is_large: bool,
+}
+
+impl ReadVersion {
+    pub(crate) fn block_counts(&self, key: &str, kind: CollectionType) -> Option<Arc<BlockCounts>> {
+        self.elements.counts.get(&(ElementPrefix::new(key), kind)).cloned()
+    }
+}
+
+impl Engine {
+    /// Call after all records of a write are put.
+    pub(crate) fn correct_counts(
+        &self,
+        states: &[(&str, &Siblings)],
+        removals: &[(&str, &AppliedRemoval)],
+        elements: &[(&str, &[RecordChange])],
+    ) {
+        let large = MIN_BLOCKS * self.counts.min_capacity;
+        let mut changed = BTreeMap::<_, OrderChanges>::new();
+        for (key, siblings) in states.iter().filter(|(_, siblings)| siblings.tally.records() >= large) {
+            for kind in CollectionType::ALL.into_iter().filter(|kind| kind.is_ordered()) {
+                let groups = siblings.tally.groups().iter();
+                let live = groups.filter(|group| group.kind == kind && matches!(group.class, RecordClass::Live(_)));
+                if live.map(|group| group.count).sum::<u64>() >= large {
+                    changed.entry((*key, kind)).or_default().is_large = true;
+                }
+            }
+        }
+        for (key, removal) in removals {
+            changed.entry((*key, removal.mask.removal.kind)).or_default().removals.push(removal);
+        }
+        for (key, changes) in elements {
+            for change in *changes {
+                if let Some(kind) = BlockCounts::kind_of(&change.name) {
+                    changed.entry((*key, kind)).or_default().records.push(change);
+                }
+            }
+        }
+        let before = self.versions.elements();
+        for ((key, kind), OrderChanges { removals, records, is_large }) in changed {
+            let id = (ElementPrefix::new(key), kind);
+            // A state transfer writes a key with its tally only after all its elements.
+            let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
+            let mut counts = match before.counts.get(&id) {
+                Some(counts) => BlockCounts::clone(counts),
+                None if is_large || is_filled() => BlockCounts::new(kind, self.counts.min_capacity),
+                None => continue,
+            };
+            // The removals come first, because a change in their extents may not show what it replaces.
+            for extent in removals.iter().flat_map(|removal| &removal.extents) {
+                counts.forget(extent);
+            }
+            for RecordChange { name, before, after } in &records {
+                counts.change(name, before, after);
+            }
+            self.walk_and_store(id, counts, 2 * records.len() as u64);
+        }
+    }
+
+    /// Begins the counts to which a record of the engine belongs, unless they exist. Call between writes.
+    pub(super) fn begin_counts_of(&self, stored: &[u8]) {
+        if let Some(prefix) = ElementPrefix::of_stored(stored)
+            && let Some(ElementPlace::Value(name)) = prefix.place(stored)
+            && let Some(kind) = BlockCounts::kind_of(&name)
+            && !self.versions.elements().counts.contains_key(&(prefix.clone(), kind))
+        {
+            self.walk_and_store((prefix, kind), BlockCounts::new(kind, self.counts.min_capacity), 0);
+        }
+    }
+
+    /// Walks over some blocks that the writes have left. Returns `false` if there are none. Call between writes.
+    pub(crate) fn continue_counts(&self) -> bool {
+        let Some(id) = self.counts.unfinished.lock().pop_first() else { return false };
+        if let Some(counts) = self.versions.elements().counts.get(&id) {
+            self.walk_and_store(id, BlockCounts::clone(counts), 0);
+        }
+        true
+    }
+
+    fn walk_and_store(&self, id: CountsId, mut counts: BlockCounts, more_records: u64) {
+        let mut budget = WALKED_BLOCKS * counts.capacity() + more_records;
+        self.counts.unfinished.lock().remove(&id);
+        while let Some(block) = counts.next_to_walk() {
+            if budget == 0 {
+                self.counts.unfinished.lock().insert(id.clone());
+                break;
+            }
+            // The counts stay right, and the engine notes a damaged record. The next write tries again.
+            if self.walk_block(&id.0, &mut counts, block, &mut budget).is_err() {
+                break;
+            }
+        }
+        self.versions.change_elements(|state| {
+            if counts.total() <= counts.capacity() && counts.next_to_walk().is_none() {
+                state.counts.remove_mut(&id);
+            } else {
+                state.counts.insert_mut(id.clone(), counts.into());
+            }
+        });
+        self.counts.unsaved.lock().insert(id);
+    }
+
+    /// Cuts half-full blocks off a block, until the rest is known and fits, or the budget of records is spent.
+    fn walk_block(
+        &self,
+        prefix: &ElementPrefix,
+        counts: &mut BlockCounts,
+        block: usize,
+        budget: &mut u64,
+    ) -> Result<(), StorageError> {
+        let walk = ElementWalk::new(self, &self.now(), prefix.clone());
+        let must_decode = walk.is_masked() || !counts.has_only_elements(block);
+        let capacity = counts.capacity();
+        let mut records = walk.undecoded(self, &counts.range(block));
+        let mut cuts = Vec::new();
+        let mut before = 0;
+        let mut since_cut = 0;
+        let is_at_end = loop {
+            let Some((stored, bytes)) = records.next().transpose()? else { break true };
+            if since_cut >= capacity / 2 || *budget == 0 {
+                cuts.push(BlockCut { before, fence: walk.name(&stored)? });
+                since_cut = 0;
+                if *budget == 0 || counts.count(block).is_some_and(|count| count <= before + capacity) {
+                    break false;
+                }
+            }
+            *budget = budget.saturating_sub(1 + (bytes.len() / BYTES_PER_RECORD) as u64);
+            let decoded = must_decode.then(|| walk.decode(&stored, &bytes)).transpose()?;
+            if decoded.is_none_or(|(name, record)| counts.note_walked(block, &name, &record)) {
+                before += 1;
+                since_cut += 1;
+            }
+        };
+        if is_at_end {
+            debug_assert!(counts.count(block).is_none_or(|count| count == before));
+            counts.set(block, Some(before));
+        }
+        counts.split(block, &cuts);
+        counts.join_if_small(block);
+        Ok(())
+    }
+
+    /// Adds the changed counts to the write of the checkpoint at `position`.
+    pub(crate) fn save_counts(&self, write: &EngineWrite, position: u64) {
+        let all = &write.before.elements.counts;
+        for id in std::mem::take(&mut *self.counts.unsaved.lock()) {
+            let encoded = all.get(&id).map(|counts| format::block_counts::encode(counts));
+            write.put(&RecordKey::Counts(id.1, id.0.as_bytes()).encode(), encoded.as_deref());
+        }
+        if !all.is_empty() {
+            write.put(&RecordKey::CountsPosition.encode(), Some(&position.to_be_bytes()));
+        }
+    }
+
+    /// Reads the counts from the tables. Damage must not keep the node from starting: the engine notes it, and readers walk.
+    pub(crate) fn recover_counts(&self) -> Result<(), StorageError> {
+        match self.track_damage(self.read_counts()) {
+            Err(StorageError::Damaged { .. }) => Ok(()),
+            other => other,
+        }
+    }
+
+    fn read_counts(&self) -> Result<(), StorageError> {
+        let version = self.now();
+        let Some(position) = self.get(&version, &RecordKey::CountsPosition.encode())? else { return Ok(()) };
+        // Release 0.3.0 writes to a directory of format 8 without correcting the counts.
+        let are_stale = *position != self.checkpoint(&version)?.position.to_be_bytes();
+        let RecordRange { first, end } = RecordRange::counts();
+        let damaged = |problem: String| StorageError::damaged("the counts of a collection", problem);
+        for record in self.range(&version, &*first..&*end) {
+            let (key, value) = record?;
+            let prefix = key.get(first.len() + 1..).and_then(ElementPrefix::of_stored);
+            let decoded = format::block_counts::decode(&value, self.counts.min_capacity);
+            let mut counts = decoded.map_err(|error| damaged(error.to_string()))?;
+            let id = (prefix.ok_or_else(|| damaged("their key is invalid".into()))?, counts.kind());
+            if are_stale {
+                counts = BlockCounts::new(counts.kind(), self.counts.min_capacity);
+                self.counts.unsaved.lock().insert(id.clone());
+            }
+            if counts.next_to_walk().is_some() {
+                self.counts.unfinished.lock().insert(id.clone());
+            }
+            self.versions.change_elements(|state| state.counts.insert_mut(id, counts.into()));
+        }
+        Ok(())
+    }
+}

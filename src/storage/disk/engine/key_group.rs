@@ -1,0 +1,82 @@
+//! The groups of keys that a write buffer sorts apart, so that a listing does not pay for the keys of another group. The node lists
+//! the index of removals every second, which must not sort the clients' keys. A commit lists a score index to split its blocks,
+//! which must not sort the members by name.
+
+use std::hash::BuildHasher;
+
+use lsm_tree::UserKey;
+
+use crate::storage::disk::record::{Section, element_prefix};
+
+/// What the addresses in a score index begin with, and the first address after them.
+const SCORES_START: &[u8] = &[0x80];
+const SCORES_END: &[u8] = &[0x81];
+
+#[derive(Clone, Copy)]
+pub(super) enum KeyGroup {
+    Section(Section),
+    /// The records of all score indexes. Only those of one client's key are in order.
+    Scores,
+    /// Likewise, all other records of elements.
+    Names,
+}
+
+/// A key after two numbers, which decide most comparisons without a cache miss.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GroupedKey {
+    /// The hash of the prefix of an element.
+    collection: u64,
+    /// The next bytes.
+    start: u64,
+    pub(super) key: UserKey,
+}
+
+/// Returns the prefix and the rest of an element's key.
+fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    if Section::of(key) != Section::Elements {
+        return None;
+    }
+    Some(key.split_at(element_prefix(key)?.len()))
+}
+
+impl KeyGroup {
+    pub(super) const COUNT: usize = Section::ALL.len() + 2;
+
+    /// Returns the smallest group that has all keys of a range.
+    pub(super) fn of_range(start: &[u8], end: &[u8]) -> Self {
+        let addresses = split(start).and_then(|(prefix, start)| Some((start, end.strip_prefix(prefix)?)));
+        match addresses {
+            Some((start, end)) if start >= SCORES_START && end <= SCORES_END => Self::Scores,
+            Some((start, end)) if end <= SCORES_START || start >= SCORES_END => Self::Names,
+            _ => Self::Section(Section::of(start)),
+        }
+    }
+
+    pub(super) fn index(self) -> usize {
+        match self {
+            Self::Scores => 0,
+            Self::Names => 1,
+            Self::Section(section) => 2 + section as usize,
+        }
+    }
+
+    pub(super) fn has(self, key: &[u8]) -> bool {
+        match self {
+            Self::Section(section) => Section::of(key) == section,
+            Self::Scores => split(key).is_some_and(|(_, address)| address.starts_with(SCORES_START)),
+            Self::Names => split(key).is_some_and(|(_, address)| !address.starts_with(SCORES_START)),
+        }
+    }
+
+    /// Returns the place of a key, or of a bound, in the order of this group.
+    pub(super) fn place(self, key: UserKey, hasher: &impl BuildHasher) -> GroupedKey {
+        let (collection, rest) = match (self, split(&key)) {
+            (Self::Scores | Self::Names, Some((prefix, address))) => (hasher.hash_one(prefix), address),
+            _ => (0, &*key),
+        };
+        let mut start = [0; 8];
+        let length = rest.len().min(start.len());
+        start[..length].copy_from_slice(&rest[..length]);
+        GroupedKey { collection, start: u64::from_be_bytes(start), key }
+    }
+}

@@ -1,0 +1,350 @@
+//! The engine: one LSM tree that holds the state of the keys. The op log serves as its write-ahead log.
+//!
+//! Writes go to a write buffer in memory. When the buffer is full, the checkpoint is added as its last record and the
+//! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
+//! checkpoint names that commit.
+//!
+//! Only this folder imports lsm-tree. It uses the following beyond the documented API, so check these before an upgrade.
+//!
+//! | of lsm-tree | used for |
+//! |---|---|
+//! | `InternalValue` | flushing our own [`write_buffer`] |
+//! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
+//! | `get_version_history_lock` | deleting replaced tables early ([`compactor`]) |
+//! | `Choice` | the disk space that the next compaction needs |
+//! | `table::filter` | looking a key up in one table |
+//! | `table::block`, `Block`, `IndexBlock` | sampling the records of a table ([`survey`]) |
+//! | `merge::Merger` | rewriting some tables ([`table_gc`]) |
+//! | `checksum::ChecksummedWriter`, the names and bytes of its files | finding damage and foreign files ([`tables`], [`strays`]) |
+
+pub(super) mod compactor;
+mod key_group;
+pub(super) mod read_versions;
+pub(super) mod strays;
+mod survey;
+mod table_gc;
+mod table_runs;
+mod tables;
+pub(super) mod tree_reader;
+pub(super) mod write_buffer;
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use lsm_tree::config::{
+    BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
+    RestartIntervalPolicy,
+};
+use lsm_tree::{AbstractTree, Cache, Config, DescriptorTable, SequenceNumberCounter};
+pub(super) use lsm_tree::{SeqNo, UserKey, UserValue};
+
+use self::compactor::{Compactor, SealedBuffer};
+use self::read_versions::{ReadVersion, ReadVersions};
+use self::tree_reader::{Records, TreeReader, engine_error};
+use self::write_buffer::WriteBuffer;
+use super::DiskOptions;
+use super::caches::empty_ranges::EmptyRanges;
+use super::directory::LockedDirectory;
+use super::elements::counts::CountsUpkeep;
+use super::elements::gc::SweepQueue;
+use super::indexes::IndexChanges;
+use super::record::{self, RecordKey, RecordRange};
+use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
+use crate::causality::Ancestry;
+use crate::format;
+use crate::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
+use crate::storage::StorageError;
+use crate::storage::damage::DamageTracker;
+use crate::types::Siblings;
+
+const MAX_OPEN_FILES: usize = 256;
+/// A gap takes at most 1.2 KB.
+const MAX_ELEMENT_GAPS: usize = 8_192;
+
+pub(crate) struct Engine {
+    // Dropped first: that ends the threads that use the tree.
+    pub(super) compactor: Compactor,
+    pub(super) reader: Arc<TreeReader>,
+    /// The sequence number of the next write. Compactions take numbers from it, too.
+    seqno: SequenceNumberCounter,
+    pub(super) versions: ReadVersions,
+    /// The ranges of elements that have no values, by sequence numbers.
+    pub(super) element_gaps: Arc<EmptyRanges>,
+    pub(super) sweeps: SweepQueue,
+    pub(super) counts: CountsUpkeep,
+    write_buffer_bytes: u64,
+    /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
+    pointed_bytes: AtomicU64,
+    pub(super) files: ValueFiles,
+    /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
+    pub(super) directory: Arc<LockedDirectory>,
+}
+
+#[derive(Default)]
+pub(crate) struct CommitChanges<'a> {
+    /// The last state of every key that the commit writes. Empty: the key is deleted.
+    pub(super) states: Vec<(&'a str, &'a Siblings)>,
+    /// In the order of their ops.
+    pub(super) elements: Vec<(&'a str, &'a [RecordChange])>,
+    pub(super) removals: Vec<(&'a str, &'a AppliedRemoval)>,
+    pub(super) indexes: IndexChanges,
+    pub(super) pointers: NewPointers<'a>,
+    /// Other records; `None` removes one.
+    pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl<'a> CommitChanges<'a> {
+    /// Adds all of an update but the state of its key.
+    pub(super) fn note(&mut self, KeyUpdate { key, before, siblings, removals, elements, .. }: &'a KeyUpdate) {
+        self.indexes.note(key, *before, siblings.summary());
+        self.removals.extend(removals.iter().map(|removal| (&**key, removal)));
+        if !elements.is_empty() {
+            self.elements.push((key, elements));
+        }
+    }
+}
+
+/// One write to the engine.
+pub(crate) struct EngineWrite {
+    /// The state before it.
+    pub(super) before: ReadVersion,
+    pub(super) seqno: SeqNo,
+}
+
+impl EngineWrite {
+    /// Returns the sequence number of the first read version that has the write.
+    pub(super) fn visible_from(&self) -> SeqNo {
+        self.seqno + 1
+    }
+
+    /// `None` removes the record.
+    pub(super) fn put(&self, key: &[u8], value: Option<&[u8]>) {
+        self.before.buffers[0].put(key, value, self.seqno);
+    }
+}
+
+impl Engine {
+    /// Opens the tree in a directory, or creates an empty one.
+    pub(super) fn open(
+        path: &Path,
+        directory: Arc<LockedDirectory>,
+        options: DiskOptions,
+        damage: DamageTracker,
+    ) -> Result<Self, StorageError> {
+        tables::check(path)?;
+        // Read versions begin above 0, which does not stand for any state.
+        let seqno = SequenceNumberCounter::new(1);
+        let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
+        seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
+        let versions = ReadVersions::new(seqno.clone());
+        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
+            .map_err(|error| StorageError::Engine(error.to_string()))?;
+        let write_buffer_bytes = options.write_buffer_bytes;
+        versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
+        let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::File)?, AtomicU64::new(0));
+        let engine = Self {
+            compactor,
+            reader: TreeReader { tree, damage }.into(),
+            seqno,
+            versions,
+            element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
+            sweeps: SweepQueue::default(),
+            counts: CountsUpkeep::new(options.block_elements),
+            write_buffer_bytes,
+            pointed_bytes,
+            files,
+            directory,
+        };
+        engine.recover_sweeps()?;
+        engine.recover_counts()?;
+        if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
+            engine.files.restore(&saved)?;
+        }
+        Ok(engine)
+    }
+
+    /// The read version after the last write. Call only between writes.
+    pub(super) fn now(&self) -> ReadVersion {
+        self.versions.now()
+    }
+
+    /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
+    /// Writes must not overlap. After an error, none may follow.
+    pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
+        let CommitChanges { states, elements, removals, indexes, pointers, records } = changes;
+        if !removals.is_empty() {
+            self.begin_format_9();
+        }
+        let write = self.begin_write();
+        for &(key, siblings) in &states {
+            if indexes.may_be_out_of_line(key) {
+                self.put_out_of_line(&write, key, siblings, &pointers)?;
+            } else {
+                let record = (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
+                write.put(&RecordKey::Siblings(key).encode(), record.as_deref());
+            }
+        }
+        self.put_removals(&write, &removals);
+        self.put_elements(&write, &elements);
+        for (key, value) in indexes.records().into_iter().chain(records) {
+            write.put(&key, value.as_deref());
+        }
+        self.correct_counts(&states, &removals, &elements);
+        self.pointed_bytes.fetch_add(pointers.values().map(|pointer| u64::from(pointer.length)).sum(), Relaxed);
+        Ok(())
+    }
+
+    /// Whether the write buffer should be sealed.
+    pub(super) fn is_full(&self) -> bool {
+        self.buffer().memory_bytes() + self.pointed_bytes.load(Relaxed) >= self.write_buffer_bytes
+    }
+
+    /// Returns about how many bytes the next flushes will write.
+    pub(super) fn unflushed_bytes(&self) -> u64 {
+        self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum()
+    }
+
+    /// Returns the last write that all readers see, and that a restart finds in the tables.
+    pub(super) fn settled(&self) -> SeqNo {
+        self.versions.oldest_needed().min(self.reader.tree.get_highest_persisted_seqno().unwrap_or(0))
+    }
+
+    pub(super) fn begin_write(&self) -> EngineWrite {
+        EngineWrite { before: self.now(), seqno: self.seqno.next() }
+    }
+
+    /// Returns a number that no record has, also after a restart: the checkpoint of each table has a higher one.
+    pub(super) fn unique_number(&self) -> u64 {
+        self.seqno.next()
+    }
+
+    /// Returns the buffer that takes writes.
+    pub(super) fn buffer(&self) -> Arc<WriteBuffer> {
+        self.versions.newest_buffer()
+    }
+
+    /// Seals the write buffer, to be flushed to a table. The checkpoint must be durable in the log already.
+    pub(super) fn seal(&self, checkpoint: &Checkpoint) {
+        let write = self.begin_write();
+        if let Some(usage) = self.files.save() {
+            write.put(&RecordKey::FileUsage.encode(), Some(&usage));
+        }
+        self.save_counts(&write, checkpoint.position);
+        write.put(&RecordKey::Checkpoint.encode(), Some(&format::checkpoint::encode(checkpoint)));
+        self.replace_buffer(Some(checkpoint.position));
+    }
+
+    /// Seals the buffer in order to free space, if its flush has room. Returns whether it did.
+    pub(super) fn seal_if_room(&self, checkpoint: &Checkpoint) -> bool {
+        self.has_room_to_flush().then(|| self.seal(checkpoint)).is_some()
+    }
+
+    pub(super) fn has_room_to_flush(&self) -> bool {
+        self.compactor.has_room_for(&self.buffer())
+    }
+
+    /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.
+    pub(super) fn seal_without_checkpoint(&self) {
+        self.replace_buffer(None);
+    }
+
+    fn replace_buffer(&self, position: Option<u64>) {
+        let buffer = self.buffer();
+        if buffer.record_count() > 0 {
+            self.versions.add_buffer(WriteBuffer::with_capacity(self.write_buffer_bytes));
+            self.pointed_bytes.store(0, Relaxed);
+            self.compactor.flush(SealedBuffer { buffer, position });
+        }
+    }
+
+    /// Whether the write buffer should be flushed, so that a compaction drops its tombstones and what it replaces.
+    pub(super) fn wants_flush(&self) -> bool {
+        self.compactor.wants_flush(&self.buffer())
+    }
+
+    /// Returns the value files that are worth freeing, with a log that starts after `log_start`.
+    pub(super) fn sparse_files(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
+        self.files.sparse(log_start, self.compactor.spare_bytes())
+    }
+
+    /// Returns the bytes of the tables, of the write buffers and of the values in value files.
+    pub(super) fn bytes(&self) -> u64 {
+        let buffered: u64 = self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum();
+        self.reader.tree.disk_space() + buffered + self.files.used_bytes()
+    }
+
+    /// Writes a record to a table as it is.
+    #[cfg(test)]
+    pub(super) fn plant(&self, key: &[u8], value: Vec<u8>) {
+        self.begin_write().put(key, Some(&value));
+        self.seal_without_checkpoint();
+        self.compactor.wait_for_flush().expect("the flush succeeds");
+    }
+
+    pub(super) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
+        self.reader.get(version, key)
+    }
+
+    /// Returns the outcome of a read, and notes it if it is damage.
+    pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
+        self.reader.damage.track_damage(outcome)
+    }
+
+    /// Whether some of the keys are known to be damaged.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.reader.damage.is_damaged()
+    }
+
+    /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
+    pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>) -> Records {
+        self.reader.range(version, range, false)
+    }
+
+    /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
+    /// store.
+    pub(super) fn checkpoint(&self, version: &ReadVersion) -> Result<Checkpoint, StorageError> {
+        let Some(bytes) = self.get(version, &RecordKey::Checkpoint.encode())? else {
+            return if self.reader.tree.table_count() == 0 {
+                Ok(Checkpoint::default())
+            } else {
+                Err(StorageError::damaged("the store", "it has no checkpoint"))
+            };
+        };
+        format::checkpoint::decode(&bytes).map_err(|error| StorageError::damaged("the checkpoint", error))
+    }
+
+    /// The parents of all incarnations.
+    pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
+        let mut ancestry = Ancestry::new();
+        let RecordRange { first, end } = RecordRange::ancestry();
+        for record in self.range(version, &*first..&*end) {
+            let (key, value) = record?;
+            let origin = record::read_ancestry_key(&key)?;
+            let parents = format::ancestry::decode(origin, &value)
+                .map_err(|error| StorageError::damaged(format!("the ancestry of {origin}"), error))?;
+            ancestry.insert(origin, &parents);
+        }
+        Ok(ancestry)
+    }
+}
+
+/// Settings for the small tables that a node's keys need. Indexes and filters that stay in memory (about 3 bytes a key)
+/// and short restart intervals each make reads a few percent faster.
+fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
+    let bloom = |policy| FilterPolicyEntry::Bloom(policy);
+    Config::new(path, seqno.clone(), SequenceNumberCounter::default())
+        .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
+        .use_descriptor_table(Some(Arc::new(DescriptorTable::new(MAX_OPEN_FILES))))
+        .data_block_size_policy(BlockSizePolicy::all(4 << 10))
+        .data_block_restart_interval_policy(RestartIntervalPolicy::all(4))
+        .index_block_pinning_policy(PinningPolicy::all(true))
+        .filter_block_pinning_policy(PinningPolicy::all(true))
+        .index_block_partitioning_policy(PartitioningPolicy::all(false))
+        .filter_block_partitioning_policy(PartitioningPolicy::all(false))
+        .filter_policy(FilterPolicy::new([
+            bloom(BloomConstructionPolicy::FalsePositiveRate(0.0001)),
+            bloom(BloomConstructionPolicy::BitsPerKey(10.0)),
+        ]))
+}

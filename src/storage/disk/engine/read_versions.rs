@@ -1,0 +1,107 @@
+//! Read versions: which states of the engine are still read. The engine may drop what none of them needs.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use lsm_tree::{SeqNo, SequenceNumberCounter};
+
+use super::write_buffer::WriteBuffer;
+use crate::storage::disk::elements::masks::ElementState;
+use crate::storage::holds::{Hold, Holds};
+
+/// All read versions that are held.
+#[derive(Clone)]
+pub(crate) struct ReadVersions {
+    /// The sequence number of the engine's next write.
+    next: SequenceNumberCounter,
+    holds: Holds,
+    /// The write buffers that are not flushed, the newest first.
+    buffers: Arc<ArcSwap<Vec<Arc<WriteBuffer>>>>,
+    elements: Arc<ArcSwap<ElementState>>,
+}
+
+/// A state of the engine: all writes with lower sequence numbers. It stays readable for as long as it is held.
+#[derive(Clone)]
+pub(crate) struct ReadVersion {
+    pub(crate) seqno: SeqNo,
+    /// The newest first. They take precedence over the tables.
+    pub(crate) buffers: Arc<Vec<Arc<WriteBuffer>>>,
+    pub(crate) elements: Arc<ElementState>,
+    _hold: Hold,
+}
+
+impl ReadVersions {
+    pub(crate) fn new(next: SequenceNumberCounter) -> Self {
+        Self { next, holds: Holds::default(), buffers: Arc::default(), elements: Arc::default() }
+    }
+
+    pub(crate) fn add_buffer(&self, newest: WriteBuffer) {
+        let newest = [Arc::new(newest)];
+        self.buffers.rcu(|buffers| [&newest[..], buffers].concat());
+    }
+
+    /// Returns the buffer that takes writes.
+    pub(crate) fn newest_buffer(&self) -> Arc<WriteBuffer> {
+        self.buffers.load()[0].clone()
+    }
+
+    /// Returns the buffers that are not flushed, the newest first.
+    pub(crate) fn buffers(&self) -> Arc<Vec<Arc<WriteBuffer>>> {
+        self.buffers.load_full()
+    }
+
+    /// Call after the tree has the buffer's table.
+    pub(crate) fn remove_oldest_buffer(&self) {
+        self.buffers.rcu(|buffers| buffers[..buffers.len() - 1].to_vec());
+    }
+
+    pub(crate) fn elements(&self) -> Arc<ElementState> {
+        self.elements.load_full()
+    }
+
+    /// Changes what later read versions know of the elements. Calls must not overlap.
+    pub(crate) fn change_elements(&self, change: impl FnOnce(&mut ElementState)) {
+        let mut state = ElementState::clone(&self.elements.load());
+        change(&mut state);
+        self.elements.store(state.into());
+    }
+
+    /// Holds the state after the last write.
+    pub(crate) fn now(&self) -> ReadVersion {
+        // The buffers come first: if one is gone, the sequence number is late enough to see its table.
+        let buffers = self.buffers.load_full();
+        let hold = self.holds.hold(|| self.next.get());
+        ReadVersion { seqno: hold.position, buffers, elements: self.elements(), _hold: hold }
+    }
+
+    /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.
+    pub(crate) fn oldest_needed(&self) -> SeqNo {
+        self.oldest_read().saturating_sub(1)
+    }
+
+    /// Returns the sequence number of the oldest read version. No future one is older.
+    pub(crate) fn oldest_read(&self) -> SeqNo {
+        self.holds.lowest(|| self.next.get())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_watermark_stays_below_the_oldest_read_version() {
+        let next = SequenceNumberCounter::new(5);
+        let versions = ReadVersions::new(next.clone());
+        let (first, second) = (versions.now(), versions.now());
+        next.set(9);
+        let third = versions.now();
+        next.set(12);
+        drop(first);
+        assert_eq!(versions.oldest_needed(), 4);
+        drop(second);
+        assert_eq!(versions.oldest_needed(), 8);
+        drop(third);
+        assert_eq!(versions.oldest_needed(), 11, "whoever begins to read now sees all that was written");
+    }
+}

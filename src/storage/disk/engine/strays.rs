@@ -1,0 +1,53 @@
+//! Hides other programs' files from the engine while it opens its directory. The engine refuses any unknown name among
+//! its tables, and deletes each file beside them whose name begins with `v`. It skips names that begin with `._`.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::tables::{self, TABLES};
+use crate::storage::files::{self, FileResult};
+
+/// The prefix of a hidden name.
+const HIDDEN: &str = "._causeway-hid-";
+
+/// Gives the files their names back when it is dropped, also those that a killed process left hidden.
+pub(crate) struct HiddenStrays([PathBuf; 2]);
+
+impl HiddenStrays {
+    pub(crate) fn hide(keys: &Path) -> io::Result<Self> {
+        let hidden = Self([keys.to_owned(), keys.join(TABLES)]);
+        let is_version =
+            |name: &OsStr| name.as_bytes().strip_prefix(b"v").map(OsStr::from_bytes).map(tables::is_number);
+        hide(keys, |name| is_version(name) == Some(false))?;
+        hide(&hidden.0[1], |name| {
+            !tables::is_number(name) && name != ".DS_Store" && !name.as_bytes().starts_with(b"._")
+        })?;
+        Ok(hidden)
+    }
+}
+
+fn hide(directory: &Path, disturbs: impl Fn(&OsStr) -> bool) -> io::Result<()> {
+    for entry in files::all_entries(directory)?.into_iter().filter(|entry| disturbs(&entry.file_name())) {
+        let hidden = OsString::from_iter([HIDDEN.into(), entry.file_name()]);
+        match fs::rename(entry.path(), directory.join(hidden)) {
+            // NFS removes its own files once they are closed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            other => other.at(&entry.path())?,
+        }
+    }
+    Ok(())
+}
+
+impl Drop for HiddenStrays {
+    fn drop(&mut self) {
+        for entry in self.0.iter().flat_map(|directory| files::all_entries(directory).unwrap_or_default()) {
+            if let Some(name) = entry.file_name().as_bytes().strip_prefix(HIDDEN.as_bytes()).map(OsStr::from_bytes)
+                && let Err(error) = fs::rename(entry.path(), entry.path().with_file_name(name)).at(&entry.path())
+            {
+                tracing::warn!("another program's file keeps a changed name: {error}");
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Checks of the engine's files that the engine skips when it opens them. Without them, a flipped bit could make the
+//! engine load an old list of tables and delete the newer tables, or run out of memory.
+//!
+//! `current` has 25 bytes, little endian: the number N of the newest version (8), the checksum of the file `vN`, which
+//! lists the tables (XXH3, 16), and a zero. The last 38 bytes of a table begin with `SFA!`, two bytes, a checksum (16)
+//! and the offset of its table of contents (8). That begins with 4 bytes and the number of its entries (4).
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use lsm_tree::checksum::ChecksummedWriter;
+
+use crate::storage::StorageError;
+use crate::storage::disk::values::value_files::DIRECTORY as VALUE_FILES;
+use crate::storage::files::{self, FileResult};
+
+pub(super) const TABLES: &str = "tables";
+const CURRENT_BYTES: usize = 25;
+const TRAILER_BYTES: usize = 38;
+const TRAILER: &[u8] = b"SFA!";
+
+/// Checks what the engine would not notice itself when it opens the directory.
+pub(super) fn check(path: &Path) -> Result<(), StorageError> {
+    let (current, tables) = (path.join("current"), path.join(TABLES));
+    // The engine's own errors name no file.
+    [path, &tables, &path.join(VALUE_FILES)]
+        .into_iter()
+        .try_for_each(files::check_writable)
+        .map_err(StorageError::File)?;
+    let found = match fs::read(&current) {
+        // The tree does not exist yet.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        other => other.at(&current).map_err(StorageError::File)?,
+    };
+    if !fits_version(path, &found).map_err(StorageError::File)? {
+        return Err(StorageError::damaged(current.display(), "it does not match the file that it names"));
+    }
+    for table in list(&tables).map_err(StorageError::File)? {
+        if !has_contents(&table).at(&table).map_err(StorageError::File)? {
+            return Err(StorageError::damaged(table.display(), "its table of contents is too long"));
+        }
+    }
+    Ok(())
+}
+
+/// Adds a file to an error of the engine in a directory: a table that may not be opened, or else the folder of the tables.
+pub(super) fn name_file(keys: &Path, error: io::Error) -> io::Error {
+    let (tables, is_denied) = (keys.join(TABLES), |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied);
+    let suspects = if is_denied(&error) { list(&tables).unwrap_or_default() } else { Vec::new() };
+    let denied = suspects.into_iter().find(|table| File::open(table).is_err_and(|error| is_denied(&error)));
+    files::named(&denied.unwrap_or(tables), error)
+}
+
+fn list(tables: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(files::entries(tables)?.iter().filter(|entry| is_number(&entry.file_name())).map(|entry| entry.path()).collect())
+}
+
+/// Whether a name is a number, as that of a table is.
+pub(super) fn is_number(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| name.parse::<u64>().is_ok())
+}
+
+/// Whether `current` fits the version file that it names.
+fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
+    let Ok(current) = <[u8; CURRENT_BYTES]>::try_from(current) else { return Ok(false) };
+    let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");
+    let (expected, kind) = rest.split_first_chunk::<16>().expect("the length was checked");
+    let number = u64::from_le_bytes(*number);
+    let path = path.join(format!("v{number}"));
+    let version = match fs::read(&path).at(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        other => other?,
+    };
+    let mut checksum = ChecksummedWriter::new(io::sink());
+    checksum.write_all(&version)?;
+    Ok(checksum.checksum().into_u128() == u128::from_le_bytes(*expected) && kind == [0])
+}
+
+/// Whether a table's contents can be read without more memory than the file has bytes. Incomplete tables pass: the
+/// engine does not read them, or refuses them.
+fn has_contents(table: &Path) -> io::Result<bool> {
+    let file = File::open(table)?;
+    let length = file.metadata()?.len();
+    let Some(end) = length.checked_sub(TRAILER_BYTES as u64) else { return Ok(true) };
+    let mut trailer = [0; TRAILER_BYTES];
+    file.read_exact_at(&mut trailer, end)?;
+    let begins: [u8; 8] = *trailer[22..].first_chunk().expect("the length was checked");
+    let begins = u64::from_le_bytes(begins);
+    if !trailer.starts_with(TRAILER) || begins.checked_add(8).is_none_or(|behind| behind > end) {
+        return Ok(true);
+    }
+    let mut count = [0; 4];
+    file.read_exact_at(&mut count, begins + 4)?;
+    Ok(u64::from(u32::from_le_bytes(count)) <= end - begins)
+}

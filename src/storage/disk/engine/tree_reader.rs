@@ -1,0 +1,89 @@
+//! Reads the engine's records: from the write buffers of a read version, and from the tables beneath them.
+
+use std::cmp::Ordering;
+use std::io;
+use std::ops::{Bound, Range};
+use std::path::Path;
+
+use itertools::{EitherOrBoth, Itertools};
+use lsm_tree::{AbstractTree, AnyTree, Guard, UserKey, UserValue};
+
+use super::read_versions::ReadVersion;
+use super::tables;
+use super::write_buffer::BufferedValue;
+use crate::storage::StorageError;
+use crate::storage::damage::DamageTracker;
+
+pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
+
+pub(crate) struct TreeReader {
+    pub(crate) tree: AnyTree,
+    pub(crate) damage: DamageTracker,
+}
+
+impl TreeReader {
+    pub(crate) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
+        match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
+            Some(value) => Ok(value),
+            None => self
+                .damage
+                .track_damage(self.tree.get(key, version.seqno).map_err(|error| table_error(&self.tree, error))),
+        }
+    }
+
+    /// The range must lie in one [section](crate::storage::disk::record::Section).
+    pub(crate) fn range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
+        if range.is_empty() {
+            return Box::new(std::iter::empty());
+        }
+        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
+        let start = match range.start.split_at_checked(u16::MAX.into()) {
+            Some((key, [_, ..])) => Bound::Excluded(key),
+            _ => Bound::Included(range.start),
+        };
+        let (damage, tree) = (self.damage.clone(), self.tree.clone());
+        let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
+        let stored = stored
+            .map(move |record| damage.track_damage(record.into_inner().map_err(|error| table_error(&tree, error))));
+        let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
+        version.buffers.iter().rev().fold(stored, |older, buffer| {
+            let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
+            match newer {
+                Some(newer) => overlay(older, newer, is_reverse),
+                None => older,
+            }
+        })
+    }
+}
+
+/// Merges two sorted series of records. If both have a key, the newer one counts.
+fn overlay(
+    older: Records,
+    newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static,
+    is_reverse: bool,
+) -> Records {
+    let order = move |old: &UserKey, new: &UserKey| if is_reverse { new.cmp(old) } else { old.cmp(new) };
+    let merged =
+        older.merge_join_by(newer, move |old, (key, _)| old.as_ref().map_or(Ordering::Less, |old| order(&old.0, key)));
+    Box::new(merged.filter_map(|record| match record {
+        EitherOrBoth::Left(old) => Some(old),
+        EitherOrBoth::Right((key, value)) | EitherOrBoth::Both(_, (key, value)) => Some(Ok((key, value?))),
+    }))
+}
+
+pub(crate) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageError {
+    engine_error(&tree.tree_config().path, error)
+}
+
+/// Converts an error of the engine in a directory. It does not say which file it concerns.
+pub(crate) fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
+    match error {
+        // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.
+        lsm_tree::Error::Io(error)
+            if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData) =>
+        {
+            StorageError::File(tables::name_file(keys, error))
+        }
+        other => StorageError::damaged(format!("a file in {}", keys.display()), other),
+    }
+}

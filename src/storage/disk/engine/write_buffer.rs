@@ -1,0 +1,249 @@
+//! The write buffer: records that are not in a table yet. They are appended to one block of memory and found through a
+//! hash table; their keys are sorted only when a listing or the flush needs that. The engine's own buffer is a skip list,
+//! whose inserts and lookups cost several times as much.
+//!
+//! One thread writes. It and the readers hold the lock only for one record, or for a few keys.
+
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+use std::iter;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use foldhash::quality::RandomState;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+
+use super::key_group::{GroupedKey, KeyGroup};
+
+/// More than the largest op writes with the default limits.
+const OVERFILL_BYTES: usize = 256 << 20;
+/// The memory that a record takes besides its key and value.
+const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
+/// How many keys a listing copies while it holds a lock.
+const KEYS_PER_LOCK: usize = 64;
+/// It begins with fewer, because most listings are short.
+const FIRST_KEYS: usize = 4;
+
+/// A record's value; `None` is a tombstone.
+pub(crate) type BufferedValue = Option<UserValue>;
+
+#[derive(Default)]
+pub(crate) struct WriteBuffer {
+    hasher: RandomState,
+    content: RwLock<BufferContent>,
+    sorted: [Mutex<SortedKeys>; KeyGroup::COUNT],
+}
+
+#[derive(Default)]
+struct BufferContent {
+    /// The key and the value of each record.
+    bytes: Vec<u8>,
+    records: Vec<BufferedRecord>,
+    /// The newest record of each key.
+    newest: HashTable<HashSlot>,
+    tombstones: u64,
+}
+
+struct BufferedRecord {
+    start: usize,
+    key_bytes: u16,
+    value_bytes: u32,
+    is_tombstone: bool,
+    is_newest: bool,
+    seqno: SeqNo,
+    /// The key's record before this one.
+    previous: Option<u32>,
+}
+
+struct HashSlot {
+    /// Lets the table grow without reading the keys.
+    hash: u32,
+    record: u32,
+}
+
+#[derive(Default)]
+struct SortedKeys {
+    /// With their first records. Most keys have no other, which spares a listing the hash table.
+    keys: BTreeMap<GroupedKey, u32>,
+    /// How many of the buffer's records were looked at.
+    records: usize,
+}
+
+impl BufferedRecord {
+    fn key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.start..][..self.key_bytes.into()]
+    }
+
+    fn value<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.start + usize::from(self.key_bytes)..][..self.value_bytes as usize]
+    }
+}
+
+/// The table uses both ends of a 64-bit hash.
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
+
+impl WriteBuffer {
+    /// Returns a buffer that does not move in memory until it holds about `bytes`.
+    pub(crate) fn with_capacity(bytes: u64) -> Self {
+        let content = BufferContent { bytes: Vec::with_capacity((bytes + bytes / 8) as usize), ..Default::default() };
+        Self { content: content.into(), ..Self::default() }
+    }
+
+    /// Adds a record, or a tombstone for `None`. Sequence numbers must not decrease.
+    pub(crate) fn put(&self, key: &[u8], value: Option<&[u8]>, seqno: SeqNo) {
+        let (hash, is_tombstone, value) =
+            (self.hasher.hash_one(key) as u32, value.is_none(), value.unwrap_or_default());
+        let key_bytes = key.len().try_into().expect("ops have no longer keys than the engine");
+        let value_bytes = value.len().try_into().expect("a record is much smaller than 4 GiB");
+        let mut content = self.content.write();
+        let BufferContent { bytes, records, newest, tombstones } = &mut *content;
+        let (start, record) = (bytes.len(), records.len() as u32);
+        let is_match = |slot: &HashSlot| slot.hash == hash && records[slot.record as usize].key(bytes) == key;
+        let previous = match newest.entry(widen(hash), is_match, |slot| widen(slot.hash)) {
+            Entry::Occupied(mut slot) => {
+                records[slot.get().record as usize].is_newest = false;
+                Some(std::mem::replace(&mut slot.get_mut().record, record))
+            }
+            Entry::Vacant(slot) => {
+                slot.insert(HashSlot { hash, record });
+                None
+            }
+        };
+        if key.len() + value.len() > bytes.capacity() - bytes.len() {
+            // A large op overfills the buffer. Each move would leave a copy with the allocator; unused room takes no memory.
+            bytes.reserve(OVERFILL_BYTES);
+        }
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(value);
+        records.push(BufferedRecord { start, key_bytes, value_bytes, is_tombstone, is_newest: true, seqno, previous });
+        *tombstones += u64::from(is_tombstone);
+    }
+
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        self.read(key, SeqNo::MAX, |_| ()).is_some()
+    }
+
+    /// Returns the key's last record before the write `seqno`, if this buffer has one.
+    pub(crate) fn get(&self, key: &[u8], seqno: SeqNo) -> Option<BufferedValue> {
+        self.read(key, seqno, |value| value.map(UserValue::from))
+    }
+
+    fn read<T>(&self, key: &[u8], seqno: SeqNo, read: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
+        let hash = self.hasher.hash_one(key) as u32;
+        let BufferContent { bytes, records, newest, .. } = &*self.content();
+        let at = |index: u32| &records[index as usize];
+        let slot = newest.find(widen(hash), |slot| slot.hash == hash && at(slot.record).key(bytes) == key)?;
+        let mut history = iter::successors(Some(at(slot.record)), |record| record.previous.map(at));
+        let record = history.find(|record| record.seqno < seqno)?;
+        Some(read((!record.is_tombstone).then(|| record.value(bytes))))
+    }
+
+    /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,
+    /// and must lie in one section. Returns `None` if the buffer has no key in it.
+    pub(crate) fn range(
+        self: Arc<Self>,
+        Range { start, end }: Range<UserKey>,
+        seqno: SeqNo,
+        is_reverse: bool,
+    ) -> Option<impl Iterator<Item = (UserKey, BufferedValue)>> {
+        let group = KeyGroup::of_range(&start, &end);
+        self.sort_new_keys(group);
+        let mut from = Bound::Included(group.place(start.clone(), &self.hasher));
+        let mut to = Bound::Excluded(group.place(end.clone(), &self.hasher));
+        let mut count = FIRST_KEYS;
+        let buffer = self.clone();
+        let mut batches = iter::from_fn(move || {
+            let sorted = self.sorted[group.index()].lock();
+            let keys =
+                sorted.keys.range((from.as_ref(), to.as_ref())).map(|(place, first)| (place.key.clone(), *first));
+            let keys: Vec<_> = if is_reverse { keys.rev().take(count).collect() } else { keys.take(count).collect() };
+            count = KEYS_PER_LOCK.min(2 * count);
+            let passed = if is_reverse { &mut to } else { &mut from };
+            *passed = Bound::Excluded(group.place(keys.last()?.0.clone(), &self.hasher));
+            Some(keys)
+        });
+        let keys = batches.next()?.into_iter().chain(batches.flatten());
+        // Another collection may have the same hash.
+        let keys = keys.filter(move |(key, _)| start <= *key && *key < end);
+        Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
+    }
+
+    /// Like [`get`](Self::get), for a key whose first record is known.
+    fn get_listed(&self, key: &[u8], first: u32, seqno: SeqNo) -> Option<BufferedValue> {
+        let content = self.content();
+        let record = &content.records[first as usize];
+        if record.is_newest {
+            return (record.seqno < seqno).then(|| (!record.is_tombstone).then(|| record.value(&content.bytes).into()));
+        }
+        drop(content);
+        self.get(key, seqno)
+    }
+
+    fn sort_new_keys(&self, group: KeyGroup) {
+        let mut sorted = self.sorted[group.index()].lock();
+        let (count, mut new) = (self.record_count(), Vec::new());
+        for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
+            let BufferContent { bytes, records, .. } = &*self.content();
+            for (index, record) in (first as u32..).zip(&records[first..count]).take(KEYS_PER_LOCK) {
+                if record.previous.is_none() && group.has(record.key(bytes)) {
+                    new.push((group.place(record.key(bytes).into(), &self.hasher), index));
+                }
+            }
+        }
+        // Building a map anew is faster than many inserts.
+        if new.len() > sorted.keys.len() {
+            sorted.keys.append(&mut new.into_iter().collect());
+        } else {
+            sorted.keys.extend(new);
+        }
+        sorted.records = count;
+    }
+
+    /// Returns the newest record of each key, in order. Older read versions keep the buffer, so no table needs the others.
+    pub(crate) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
+        let content = self.content();
+        let key = |index: usize| content.records[index].key(&content.bytes);
+        let newest = (0..content.records.len()).filter(|index| content.records[*index].is_newest);
+        let mut order: Vec<_> = newest.map(|index| (sort_prefix(key(index)), index)).collect();
+        order.sort_unstable_by(|left, right| left.0.cmp(&right.0).then_with(|| key(left.1).cmp(key(right.1))));
+        order.into_iter().map(move |(_, index)| {
+            let (record, bytes) = (&content.records[index], &content.bytes);
+            let kind = if record.is_tombstone { ValueType::Tombstone } else { ValueType::Value };
+            InternalValue::from_components(record.key(bytes), record.value(bytes), record.seqno, kind)
+        })
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let content = self.content();
+        (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
+    }
+
+    /// Whether a write came late enough to be in this buffer.
+    pub(crate) fn has_write(&self, seqno: SeqNo) -> bool {
+        self.content().records.first().is_some_and(|first| first.seqno <= seqno)
+    }
+
+    pub(crate) fn record_count(&self) -> usize {
+        self.content().records.len()
+    }
+
+    pub(crate) fn tombstone_count(&self) -> u64 {
+        self.content().tombstones
+    }
+
+    fn content(&self) -> RwLockReadGuard<'_, BufferContent> {
+        self.content.read()
+    }
+}
+
+/// Returns the start of a key as a number. It decides most comparisons without a cache miss.
+fn sort_prefix(key: &[u8]) -> u128 {
+    let (mut prefix, length) = ([0; 16], key.len().min(16));
+    prefix[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(prefix)
+}

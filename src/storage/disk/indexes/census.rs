@@ -1,0 +1,164 @@
+//! The census: how many keys the Redis port shows in each database.
+//!
+//! The store reads all keys once, and from then on each commit corrects the counts. A [timeline](super::timeline) knows how
+//! many keys expire in each millisecond; when time passes the last one for which it had room, the keys are read again.
+//! Nothing of this is on disk, and a store that is never asked does not count.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::timeline::{MAX_MOMENTS, Timeline};
+use crate::causality::WallMs;
+use crate::replica::KeyUpdate;
+use crate::storage::disk::DiskStorage;
+use crate::storage::disk::snapshot::DiskSnapshot;
+use crate::storage::{CommitBatch, Snapshot, StorageError};
+use crate::types::key_name::database_of;
+use crate::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
+
+/// How many keys a count adds while it keeps commits waiting.
+const KEYS_PER_LOCK: usize = 1_024;
+
+/// A state, and the number of its keys at some time.
+pub struct CountedKeys {
+    pub snapshot: Arc<dyn Snapshot>,
+    pub databases: KeyCounts,
+}
+
+#[derive(Default)]
+pub(crate) struct Census {
+    /// A commit is published under this lock, so the timeline always describes the published snapshot.
+    state: Mutex<CensusState>,
+    /// Held while all keys are read.
+    counting: Mutex<()>,
+}
+
+#[derive(Default)]
+struct CensusState {
+    /// While the keys are read, it has all commits since that began, but only the keys that were read.
+    timeline: Option<Timeline>,
+    is_complete: bool,
+    last: Option<KeyCounts>,
+}
+
+/// Spans to add to a timeline, each with its database and its sign.
+#[derive(Default)]
+struct CensusChanges(Vec<(usize, ShownSpan, i32)>);
+
+impl CensusChanges {
+    fn of_commit(batch: &CommitBatch, before: &DiskSnapshot, after: &DiskSnapshot) -> Result<Self, Unreadable> {
+        let updates = batch.appends.iter().flat_map(|append| &append.states);
+        let ends = |update: &KeyUpdate| update.before.shown_until.zip(update.siblings.shown_until());
+        let mut intricate: BTreeMap<_, _> =
+            updates.clone().filter(|update| ends(update).is_none()).map(|it| (&*it.key, &it.siblings)).collect();
+        let mut changes = Self::default();
+        for update in updates {
+            if let Some(last) = intricate.get_mut(&*update.key) {
+                *last = &update.siblings;
+            } else if let Some((old, new)) = ends(update).filter(|(old, new)| old != new) {
+                let database = database_of(&update.key);
+                changes.0.extend([(database, ShownSpan::until(old), -1), (database, ShownSpan::until(new), 1)]);
+            }
+        }
+        for (key, siblings) in intricate {
+            changes.note(key, &before.uncached_in_line(key)?, before, -1)?;
+            changes.note(key, siblings, after, 1)?;
+        }
+        Ok(changes)
+    }
+
+    fn note(&mut self, key: &str, siblings: &Siblings, state: &DiskSnapshot, sign: i32) -> Result<(), Unreadable> {
+        siblings.each_shown_span(key, state, |span| self.0.push((database_of(key), span, sign)))
+    }
+
+    fn apply(self, timeline: &mut Timeline) {
+        self.0.into_iter().for_each(|(database, span, sign)| timeline.add(database, span, sign));
+    }
+}
+
+impl Census {
+    /// Drops the counts, because the state is replaced. Call between commits.
+    pub(crate) fn reset(&self) {
+        self.lock().timeline = None;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, CensusState> {
+        // No commit follows one that panicked.
+        self.state.lock()
+    }
+}
+
+impl CensusState {
+    fn at(&mut self, now: WallMs) -> Option<KeyCounts> {
+        let counts = self.timeline.as_mut().filter(|_| self.is_complete)?.at(now)?;
+        Some(*self.last.insert(counts))
+    }
+}
+
+impl DiskStorage {
+    /// Makes the state after a commit visible, and counts its changes.
+    pub(crate) fn publish_commit(&self, batch: &CommitBatch, after: DiskSnapshot) {
+        let published = &self.shared.published;
+        let is_counted = self.census.lock().timeline.is_some();
+        let changes = is_counted.then(|| CensusChanges::of_commit(batch, &published.load(), &after));
+        let mut state = self.census.lock();
+        match (changes, &mut state.timeline) {
+            (Some(Ok(changes)), Some(timeline)) => changes.apply(timeline),
+            // The next count meets the unreadable record, and reports it.
+            (_, timeline) => *timeline = None,
+        }
+        let _before = published.swap(Arc::new(after));
+        // Dropping a snapshot may delete tables.
+        drop(state);
+    }
+
+    /// Returns the counts at the cluster time `now`, or the last known ones while the keys must be read again. Never waits
+    /// for the disk.
+    pub fn recent_key_counts(&self, now: WallMs) -> Option<KeyCounts> {
+        let mut state = self.census.lock();
+        state.at(now).or(state.last)
+    }
+
+    /// Returns the last commit's state with its counts at the cluster time `now`, unless the keys must be read for that.
+    pub fn counted_keys(&self, now: WallMs) -> Option<CountedKeys> {
+        let mut state = self.census.lock();
+        state.at(now).map(|databases| CountedKeys { snapshot: self.shared.published.load_full(), databases })
+    }
+
+    /// Like [`counted_keys`](Self::counted_keys), but reads all keys if necessary. Commits go on meanwhile.
+    pub fn count_keys(&self, now: WallMs) -> Result<CountedKeys, StorageError> {
+        let _counting = self.census.counting.lock();
+        loop {
+            if let Some(counted) = self.counted_keys(now) {
+                return Ok(counted);
+            }
+            self.read_all_keys(now).inspect_err(|_| self.census.reset())?;
+        }
+    }
+
+    /// Builds a new timeline. Gives up if the state is replaced meanwhile.
+    fn read_all_keys(&self, now: WallMs) -> Result<(), StorageError> {
+        let snapshot = {
+            let _between_commits = self.commits.lock();
+            let mut state = self.census.lock();
+            (state.timeline, state.is_complete) = (Some(Timeline::new(now, MAX_MOMENTS)), false);
+            self.shared.published.load_full()
+        };
+        let mut keys = snapshot.walk("", None).peekable();
+        while keys.peek().is_some() {
+            let mut changes = CensusChanges::default();
+            for record in keys.by_ref().take(KEYS_PER_LOCK) {
+                let (key, siblings) = record?;
+                changes.note(&key, &siblings, &snapshot, 1).map_err(|Unreadable(why)| StorageError::Engine(why))?;
+            }
+            match &mut self.census.lock().timeline {
+                Some(timeline) => changes.apply(timeline),
+                None => return Ok(()),
+            }
+        }
+        self.census.lock().is_complete = true;
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Two indexes that spare a scan of all keys: the keys with a conflict, and the keys with an expiry in order of their
+//! removal. A write never reads them: the key's summary before the write says which records it had.
+
+pub(super) mod census;
+mod timeline;
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use super::record::RecordKey;
+use crate::types::{Key, KeySummary, Removal};
+
+/// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
+#[derive(Default)]
+pub(crate) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
+
+impl IndexChanges {
+    pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
+        if [before, after].iter().any(|summary| may_be_out_of_line(summary) || summary.removal.is_some()) {
+            self.0.entry(key.clone()).or_insert((before, after)).1 = after;
+        }
+    }
+
+    /// Whether a key may have out-of-line values before or after the writes.
+    pub(super) fn may_be_out_of_line(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|(before, after)| may_be_out_of_line(before) || may_be_out_of_line(after))
+    }
+
+    /// The changed records; `None` removes one.
+    pub(super) fn records(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut records = Vec::new();
+        for (key, (before, after)) in &self.0 {
+            if is_conflict(before) != is_conflict(after) {
+                records.push((RecordKey::Conflict(key).encode().into(), is_conflict(after).then(Vec::new)));
+            }
+            if before.removal != after.removal {
+                records.extend(before.removal.map(|due| (removal_key(due, key), None)));
+                records.extend(after.removal.map(|due| (removal_key(due, key), Some(key.as_bytes().to_vec()))));
+            }
+        }
+        records
+    }
+
+    /// The keys of the records that the written keys have in the index of removals.
+    pub(super) fn removals(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.iter().filter_map(|(key, (_, after))| Some(removal_key(after.removal?, key)))
+    }
+}
+
+/// Records in the index of removals that are earlier than their keys say. Earlier releases wrote them: they could remove the
+/// newest value of a key before older ones. A listing notes them, and the next commit corrects them.
+#[derive(Default)]
+pub(crate) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
+
+impl StaleRemovals {
+    const MAX_RECORDS: usize = 1_024;
+
+    pub(super) fn note(&self, record: &[u8], key: Key) {
+        let mut stale = self.0.lock();
+        if stale.len() < Self::MAX_RECORDS {
+            stale.insert(record.to_vec(), key);
+        }
+    }
+
+    /// Returns the changes of the index. `due` returns the present removal of a key, or `None` if it can't be read.
+    pub(super) fn take_corrections(
+        &self,
+        due: impl Fn(&str) -> Option<Option<Removal>>,
+    ) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut records = Vec::new();
+        for (stale, key) in std::mem::take(&mut *self.0.lock()) {
+            let Some(right) = due(&key).map(|due| due.map(|due| removal_key(due, &key))) else { continue };
+            if right.as_ref() != Some(&stale) {
+                records.push((stale, None));
+                records.extend(right.map(|right| (right, Some(key.as_bytes().to_vec()))));
+            }
+        }
+        records
+    }
+}
+
+pub(super) fn removal_key(due: Removal, key: &str) -> Vec<u8> {
+    RecordKey::Removal(due, key).encode().into()
+}
+
+fn is_conflict(summary: &KeySummary) -> bool {
+    summary.values > 1
+}
+
+fn may_be_out_of_line(summary: &KeySummary) -> bool {
+    is_conflict(summary) || summary.has_large_value
+}

@@ -1,0 +1,118 @@
+//! Replay: ops of the log are applied again to keys that do not have them yet.
+
+use std::collections::BTreeMap;
+
+use crate::replica::{ApplyError, KeyUpdate, Op};
+use crate::storage::StorageError;
+use crate::storage::disk::engine::read_versions::ReadVersion;
+use crate::storage::disk::engine::{CommitChanges, Engine};
+use crate::storage::disk::record;
+use crate::types::{ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
+
+/// How many ops and elements are replayed in one write, and how many bytes of values.
+const MAX_PER_WRITE: usize = 1_024;
+const MAX_BYTES_PER_WRITE: usize = 8 << 20;
+
+/// The changes of replayed ops since the last write, collected for the next.
+pub(super) struct ReplayedChanges<'a> {
+    engine: &'a Engine,
+    /// As of the last write.
+    version: ReadVersion,
+    updates: Vec<KeyUpdate>,
+    /// The records after the updates.
+    states: BTreeMap<Key, Siblings>,
+    elements: BTreeMap<Key, BTreeMap<Name, Siblings>>,
+    records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// Since the last call of [`write`](Self::write).
+    count: usize,
+    bytes: usize,
+}
+
+impl<'a> ReplayedChanges<'a> {
+    pub(super) fn new(engine: &'a Engine) -> Self {
+        let (updates, states, elements, records) = Default::default();
+        Self { engine, version: engine.now(), updates, states, elements, records, count: 0, bytes: 0 }
+    }
+
+    /// Whether the changes should be written.
+    pub(super) fn is_large(&self) -> bool {
+        self.count >= MAX_PER_WRITE || self.bytes >= MAX_BYTES_PER_WRITE
+    }
+
+    /// Replays an op; `apply` applies one of its entries to the records.
+    pub(super) fn op(
+        &mut self,
+        op: &Op,
+        mut apply: impl FnMut(&Entry, &dyn KeyStates) -> Result<KeyUpdate, ApplyError>,
+    ) -> Result<(), StorageError> {
+        // A bulk removal walks over the engine's records, and only the engine hides what it takes.
+        let has_removals = op.entries.iter().any(|entry| !entry.removals.is_empty());
+        if has_removals {
+            self.write_to_engine()?;
+        }
+        for entry in &op.entries {
+            match apply(entry, self) {
+                Ok(update) => self.add(update),
+                Err(error) if self.engine.is_damaged() => return Err(StorageError::damaged("the store", error)),
+                Err(error) => return Err(StorageError::Engine(error.to_string())),
+            }
+        }
+        if !op.parents.is_empty() {
+            self.records.push(record::ancestry(op.dot.origin, &op.parents));
+        }
+        self.count += 1;
+        if has_removals { self.write_to_engine() } else { Ok(()) }
+    }
+
+    fn add(&mut self, update: KeyUpdate) {
+        for change in &update.elements {
+            self.count += 1;
+            self.bytes += change.after.size();
+            self.elements.entry(update.key.clone()).or_default().insert(change.name.clone(), change.after.clone());
+        }
+        self.bytes += update.siblings.size();
+        self.states.insert(update.key.clone(), update.siblings.clone());
+        self.updates.push(update);
+    }
+
+    /// Writes the changes, once there is room.
+    pub(super) fn write(&mut self) -> Result<(), StorageError> {
+        self.engine.compactor.wait_for_room()?;
+        self.count = 0;
+        self.bytes = 0;
+        self.write_to_engine()
+    }
+
+    fn write_to_engine(&mut self) -> Result<(), StorageError> {
+        let states = self.states.iter().map(|(key, siblings)| (&**key, siblings)).collect();
+        let mut changes =
+            CommitChanges { states, records: std::mem::take(&mut self.records), ..CommitChanges::default() };
+        for update in &self.updates {
+            changes.note(update);
+        }
+        self.engine.write(changes)?;
+        *self = Self { count: self.count, bytes: self.bytes, ..Self::new(self.engine) };
+        Ok(())
+    }
+}
+
+impl KeyStates for ReplayedChanges<'_> {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        match self.states.get(key) {
+            Some(siblings) => Ok(siblings.clone()),
+            None => Ok(self.engine.siblings_in_line(&self.version, key)?),
+        }
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        match self.elements.get(key).and_then(|elements| elements.get(name)) {
+            Some(record) => Ok(record.clone()),
+            None => Ok(self.engine.element(&self.version, key, name)?),
+        }
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        debug_assert!(!self.elements.contains_key(key), "the engine has all changes of a key before a walk");
+        Box::new(self.engine.elements(&self.version, key, range).map(|record| Ok(record?)))
+    }
+}

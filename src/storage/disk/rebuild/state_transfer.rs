@@ -1,0 +1,226 @@
+//! Builds the state of a state transfer on disk, as a new generation of the keys.
+//!
+//! The peer's keys and this node's are merged one by one, in order. Then the ops that reached this node's log since are
+//! replayed. If this node's keys can't all be read, its whole log is replayed instead. The new state has no effect
+//! before the log names its generation.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use parking_lot::MutexGuard;
+
+use super::replayed::ReplayedChanges;
+use crate::causality::VersionVector;
+use crate::format;
+use crate::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
+use crate::storage::disk::CommitState;
+use crate::storage::disk::directory::generation::{Generation, Generations};
+use crate::storage::disk::engine::{CommitChanges, Engine};
+use crate::storage::disk::record;
+use crate::storage::disk::snapshot::DiskSnapshot;
+use crate::storage::oplog::{self, OpLog};
+use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
+use crate::types::{Address, Key, KeySummary, MinProtocol, Siblings};
+
+/// Ops of the log that are read at once, and records that are written at once.
+const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
+
+/// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
+/// behind.
+pub struct StateBuilder {
+    generation: Generation,
+    incoming: IncomingState,
+    /// This node's state when the transfer began; `None` if its keys can't all be read.
+    own: Option<Arc<DiskSnapshot>>,
+    /// Keeps the ops in the log that are not replayed yet.
+    hold: LogHold,
+    shared: SharedParts,
+}
+
+/// The parts of a store that its state builders use, too.
+#[derive(Clone)]
+pub(crate) struct SharedParts {
+    pub(in crate::storage) log: Arc<OpLog>,
+    pub(in crate::storage) holds: Holds,
+    /// As of the last commit.
+    pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
+    /// The number of the newest generation.
+    pub(crate) newest: Arc<AtomicU64>,
+}
+
+impl StateBuilder {
+    /// Begins a state with what the store has between two commits. The next commit need not wait for the new engine.
+    pub(crate) fn begin(
+        shared: SharedParts,
+        generations: &Generations,
+        peer: PeerState,
+        basis: MergeBase,
+        commits: MutexGuard<'_, CommitState>,
+    ) -> Result<Self, StorageError> {
+        let CommitState { checkpoint: Checkpoint { position, vector, .. }, ancestry, floor, .. } = &*commits;
+        let ancestry = ancestry.clone();
+        let (incoming, own) = match basis {
+            MergeBase::State => {
+                (IncomingState::new(vector, *position, ancestry, peer), Some(shared.published.load_full()))
+            }
+            MergeBase::Log => (IncomingState::on_log(floor, *position, ancestry, peer)?, None),
+        };
+        let hold = shared.holds.hold(|| incoming.position());
+        // From here on, older builders can't be installed any more.
+        let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
+        drop(commits);
+        let generation = generations.create(number)?;
+        if generations.directory.versions().held >= MinProtocol::V5 {
+            generation.engine().begin_format_9();
+        }
+        let ancestry = incoming.ancestry().iter();
+        let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
+        generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
+        Ok(Self { generation, incoming, own, hold, shared })
+    }
+
+    /// Checks that this is the newest builder of the store with these parts.
+    pub(crate) fn check(&self, shared: &SharedParts) -> Result<(), StorageError> {
+        let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
+        if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(StorageError::Engine("a newer state transfer has replaced this one".to_owned()))
+        }
+    }
+
+    /// Replays the log up to a position. Returns the number of ops.
+    fn replay_to(&mut self, to: u64) -> Result<u64, StorageError> {
+        let mut replayed = 0;
+        while self.incoming.position() < to {
+            let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
+            let Some(last) = ops.last().map(|op| op.position) else { break };
+            self.redo(&ops)?;
+            self.incoming.reached(last);
+            replayed += ops.len() as u64;
+        }
+        let position = self.incoming.position();
+        self.hold = self.shared.holds.hold(|| position);
+        Ok(replayed)
+    }
+
+    fn redo(&mut self, ops: &[StoredOp]) -> Result<(), StorageError> {
+        let Self { generation, incoming, .. } = self;
+        let engine = generation.engine();
+        let mut redo = ReplayedChanges::new(engine);
+        for StoredOp { position, bytes, .. } in ops {
+            let op = format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?;
+            incoming.check_follows(&op)?;
+            // If the op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
+            let mut kept = KeptBytes::at_most(KeptBytes::DEFAULT_LIMIT);
+            redo.op(&op, |entry, records| incoming.apply(*position, &op, entry, records, &mut kept))?;
+            incoming.advance(&op);
+            if redo.is_large() {
+                redo.write()?;
+                seal_if_full(engine)?;
+            }
+        }
+        redo.write()?;
+        seal_if_full(engine)
+    }
+
+    /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `floor`.
+    /// No commit may come meanwhile.
+    ///
+    /// Also returns what the replica installs, and the checkpoint that is stored. The stored one has this node's own
+    /// clock reading, because a restart continues from it: a peer's may be far ahead of the time.
+    pub(crate) fn finish(
+        mut self,
+        own: &Checkpoint,
+        floor: &VersionVector,
+    ) -> Result<(Generation, InstalledState, Checkpoint), StorageError> {
+        self.incoming.check_whole()?;
+        self.replay_to(own.position)?;
+        let installed = self.incoming.installed(own, floor)?;
+        let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
+        let engine = self.generation.engine();
+        engine.seal(&stored);
+        engine.compactor.wait_for_flush()?;
+        Ok((self.generation, installed, stored))
+    }
+
+    /// Adds the next records of the peer's state, in order. `keys` holds all of the peer's records from the end of the
+    /// last call up to `through`. In the last call, `through` is `None`.
+    pub fn put(&mut self, keys: Vec<(Address, Siblings)>, through: Option<&Address>) -> Result<(), StorageError> {
+        self.check(&self.shared)?;
+        self.incoming.check(&keys, through)?;
+        let needed = keys.iter().map(|(_, siblings)| siblings.min_protocol()).max().unwrap_or_default();
+        self.generation.engine().directory.allow(needed).map_err(StorageError::File)?;
+        let is_behind = |key: &Address| through.is_some_and(|through| key > through);
+        let own = self.own.as_ref().map(|own| own.records_after(self.incoming.through())).into_iter().flatten();
+        let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
+        let mut written = PendingKeys::new(self.generation.engine());
+        self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
+        written.write()
+    }
+
+    /// Returns about how many bytes of the new state are only in memory.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.generation.engine().unflushed_bytes()
+    }
+
+    /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
+    /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
+    pub fn replay_log(&mut self) -> Result<u64, StorageError> {
+        self.check(&self.shared)?;
+        self.incoming.check_whole()?;
+        let replayed = self.replay_to(self.shared.published.load().position())?;
+        // Flush now, so that the installation, which blocks commits, has little left to flush.
+        self.generation.engine().seal_without_checkpoint();
+        self.generation.engine().compactor.wait_for_flush()?;
+        Ok(replayed)
+    }
+}
+
+/// Records of the merged state that are not in the engine yet.
+struct PendingKeys<'a> {
+    engine: &'a Engine,
+    states: Vec<(Key, Siblings)>,
+    elements: Vec<(Key, RecordChange)>,
+    bytes: usize,
+}
+
+impl<'a> PendingKeys<'a> {
+    fn new(engine: &'a Engine) -> Self {
+        Self { engine, states: Vec::new(), elements: Vec::new(), bytes: 0 }
+    }
+
+    fn add(&mut self, Address { key, element }: Address, siblings: Siblings) -> Result<(), StorageError> {
+        self.bytes += siblings.size();
+        match element {
+            Some(name) => self.elements.push((key, (name, siblings).into())),
+            None => self.states.push((key, siblings)),
+        }
+        let is_full = self.states.len() + self.elements.len() >= BATCH.ops || self.bytes >= BATCH.bytes;
+        if is_full { self.write() } else { Ok(()) }
+    }
+
+    fn write(&mut self) -> Result<(), StorageError> {
+        let mut changes = CommitChanges::default();
+        for (key, siblings) in &self.states {
+            changes.indexes.note(key, KeySummary::default(), siblings.summary());
+            changes.states.push((key, siblings));
+        }
+        changes.elements.extend(self.elements.iter().map(|(key, change)| (&**key, std::slice::from_ref(change))));
+        self.engine.compactor.wait_for_room()?;
+        self.engine.write(changes)?;
+        *self = Self::new(self.engine);
+        seal_if_full(self.engine)
+    }
+}
+
+/// Seals the write buffer if the last write has filled it.
+fn seal_if_full(engine: &Engine) -> Result<(), StorageError> {
+    if engine.is_full() {
+        // Two buffers are enough, because the present state has its own.
+        engine.compactor.wait_for_flush()?;
+        engine.seal_without_checkpoint();
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
+//! tables, and then deletes them. This runs between commits, in small steps.
+
+use crate::format;
+use crate::replica::Checkpoint;
+use crate::storage::disk::directory::generation::FileRemover;
+use crate::storage::disk::engine::Engine;
+use crate::storage::oplog::LogFileReader;
+use crate::storage::{StorageError, files};
+use crate::types::Value;
+
+/// A few files may wait: clients often replace their last values soon, which saves reading the files.
+const MAX_WAITING_FILES: usize = 4;
+
+#[derive(Default)]
+pub(crate) struct ValueFileGc {
+    /// The files to empty, the least used last.
+    queue: Vec<u64>,
+    current: Option<(u64, LogFileReader)>,
+}
+
+impl ValueFileGc {
+    /// Deletes the files that nothing needs any more, and chooses the next ones to empty.
+    pub(crate) fn plan(&mut self, engine: &Engine, log_start: u64, checkpoint: &Checkpoint, remover: &FileRemover) {
+        let (unused, mut sparse): (Vec<_>, Vec<_>) =
+            engine.sparse_files(log_start).into_iter().partition(|(_, usage)| usage.used == 0);
+        sparse.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.used));
+        self.queue = sparse.into_iter().map(|(file, _)| file).collect();
+
+        if unused.iter().any(|(_, usage)| engine.buffer().has_write(usage.lowered)) {
+            engine.seal_if_room(checkpoint);
+        }
+        let (settled, mut paths) = (engine.settled(), Vec::new());
+        for (file, _) in unused.into_iter().filter(|(_, usage)| usage.lowered <= settled) {
+            // An open file would keep its disk space.
+            self.current.take_if(|(current, _)| *current == file);
+            engine.files.forget(file);
+            paths.push(engine.files.path(file));
+        }
+        if !paths.is_empty() {
+            remover.begin(move || {
+                for error in paths.iter().filter_map(|path| files::remove_file(path).err()) {
+                    tracing::warn!("an unused file of large values stays until a restart: {error}");
+                }
+            });
+        }
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        self.queue.len() > MAX_WAITING_FILES
+    }
+
+    /// Reads about `bytes` of the chosen files, but stops when the write buffer is full. A file that can't be read stays
+    /// until clients have replaced its values.
+    pub(crate) fn advance(&mut self, engine: &Engine, mut bytes: usize) {
+        while bytes > 0 && !engine.is_full() {
+            let Some(file) = self.current.as_ref().map(|(file, _)| *file).or_else(|| self.queue.pop()) else { return };
+            match self.copy_next_op(engine, file) {
+                Ok(Some(read)) => bytes = bytes.saturating_sub(read),
+                ended => {
+                    if let Err(error) = ended {
+                        tracing::warn!("can't free a file of large values: {error}");
+                    }
+                    engine.files.note_searched(file);
+                    self.queue.retain(|queued| *queued != file);
+                    self.current = None;
+                }
+            }
+        }
+    }
+
+    /// Returns the size of the op, or `None` if the file is done.
+    fn copy_next_op(&mut self, engine: &Engine, file: u64) -> Result<Option<usize>, StorageError> {
+        if !engine.files.is_used(file) {
+            return Ok(None);
+        }
+        let (_, reader) = match &mut self.current {
+            Some(current) => current,
+            none => none.insert((file, LogFileReader::open(&engine.files.path(file), file)?)),
+        };
+        let copy = |bytes: &[u8]| {
+            if bytes.len() >= Value::LARGE_BYTES {
+                let op = format::op::decode(bytes).map_err(|error| StorageError::damaged("an op", error))?;
+                for entry in &op.entries {
+                    if let Some(value) = entry.value.as_ref().filter(|value| value.large_bytes().is_some()) {
+                        engine.replace_pointer(&entry.key, op.dot, value)?;
+                    }
+                }
+            }
+            Ok(bytes.len())
+        };
+        reader.next_op(copy)?.transpose()
+    }
+}

@@ -1,0 +1,184 @@
+//! Value files: a large value is written only once, to the op log, and its key's record points there. The keys have a hard
+//! link to each such file, so the file outlives the trimming of the log.
+//!
+//! The store counts the bytes of each file that records point to, and saves the counts with each checkpoint. A count may
+//! be too high if a record was damaged, but never too low. [`value_file_gc`](super::value_file_gc) frees the files with low counts.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::causality::Dot;
+use crate::format;
+use crate::format::siblings::ValuePointer;
+use crate::storage::batch::{CommitBatch, LargeValue};
+use crate::storage::disk::engine::SeqNo;
+use crate::storage::oplog::DurableCommit;
+use crate::storage::{StorageError, files};
+use crate::types::Value;
+
+pub(crate) const DIRECTORY: &str = "large";
+const UNFINISHED: &str = "new";
+
+/// The large values of a commit, by their op and key.
+pub(crate) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
+
+pub(crate) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
+    let pointers = batch.large_values.iter().map(|value| {
+        let LargeValue { op, offset, length, checksum, .. } = *value;
+        let (dot, (file, _)) = (batch.ops[op].dot, commit.file());
+        ((dot, &*value.key), ValuePointer { dot, file, offset: commit.offset(op) + offset, length, checksum })
+    });
+    pointers.collect()
+}
+
+pub(crate) struct ValueFiles {
+    directory: PathBuf,
+    state: Mutex<ValueFileState>,
+}
+
+#[derive(Default)]
+struct ValueFileState {
+    /// By the position of their first op.
+    files: BTreeMap<u64, FileUsage>,
+    /// The last file that this process tried to link, and whether that worked.
+    last_link: Option<(u64, bool)>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct FileUsage {
+    /// The bytes that the newest records point to.
+    pub(crate) used: u64,
+    /// The last write that lowered `used`; 0 if it was before the store was opened.
+    pub(crate) lowered: SeqNo,
+    /// The length of the file, once it is known to be final.
+    pub(crate) length: Option<u64>,
+    /// Whether [`value_file_gc`](super::value_file_gc) has read the file as far as it can.
+    pub(crate) is_searched: bool,
+}
+
+impl ValueFiles {
+    /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
+    pub(crate) fn open(keys: &Path) -> io::Result<Self> {
+        let (directory, mut state) = (keys.join(DIRECTORY), ValueFileState::default());
+        for entry in files::entries(&directory)? {
+            let file = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+            state.files.extend(file.map(|file| (file, FileUsage::default())));
+        }
+        Ok(Self { directory, state: state.into() })
+    }
+
+    /// Returns the counts to store with a checkpoint; `None` if there are no files.
+    pub(crate) fn save(&self) -> Option<Vec<u8>> {
+        let files = &self.lock().files;
+        let used = files.iter().map(|(file, usage)| (*file, usage.used)).filter(|(_, used)| *used > 0);
+        (!files.is_empty()).then(|| format::file_usage::encode(&used.collect()))
+    }
+
+    pub(crate) fn restore(&self, saved: &[u8]) -> Result<(), StorageError> {
+        let saved = format::file_usage::decode(saved).map_err(|error| StorageError::damaged("the store", error))?;
+        self.lock()
+            .files
+            .extend(saved.into_iter().map(|(file, used)| (file, FileUsage { used, ..Default::default() })));
+        Ok(())
+    }
+
+    /// Links the file of a commit. Returns whether records may point into it: some file systems have no hard links.
+    pub(crate) fn link(&self, commit: &DurableCommit) -> bool {
+        let (file, source) = commit.file();
+        let last = self.lock().last_link;
+        if let Some((_, worked)) = last.filter(|(last, _)| *last == file) {
+            return worked;
+        }
+        let outcome = self.create_link(source, &self.path(file)).map_err(|error| files::named(&self.path(file), error));
+        if let (Err(error), None | Some((_, true))) = (&outcome, last) {
+            tracing::warn!("can't make a hard link to the op log, so large values are written twice: {error}");
+        }
+        let mut state = self.lock();
+        state.files.entry(file).or_default();
+        state.last_link = Some((file, outcome.is_ok()));
+        outcome.is_ok()
+    }
+
+    fn create_link(&self, source: &Path, link: &Path) -> io::Result<()> {
+        fs::create_dir_all(&self.directory)?;
+        // In a copy of the data directory, the link may have become a separate file, which later commits don't reach.
+        let inode = fs::metadata(source)?.ino();
+        if !fs::metadata(link).is_ok_and(|found| found.ino() == inode) {
+            let unfinished = self.directory.join(UNFINISHED);
+            files::remove_file(&unfinished)?;
+            fs::hard_link(source, &unfinished)?;
+            fs::rename(&unfinished, link)?;
+        }
+        self.directory.ancestors().take(2).try_for_each(files::sync_dir)
+    }
+
+    /// Counts the pointers of a record that the write `seqno` changes.
+    pub(crate) fn count(&self, before: &[ValuePointer], after: &[ValuePointer], seqno: SeqNo) {
+        let files = &mut self.lock().files;
+        for added in after.iter().filter(|pointer| !before.contains(pointer)) {
+            files.entry(added.file).or_default().used += u64::from(added.length);
+        }
+        for removed in before.iter().filter(|pointer| !after.contains(pointer)) {
+            let usage = files.entry(removed.file).or_default();
+            usage.used = usage.used.checked_sub(removed.length.into()).expect("the pointer was counted");
+            usage.lowered = seqno;
+        }
+    }
+
+    pub(crate) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
+        let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
+        let problem = match File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
+            Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(Value::from_bytes(&bytes)),
+            Ok(()) => "does not match its checksum",
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
+                "is missing"
+            }
+            Err(error) => return Err(StorageError::File(files::named(&path, error))),
+        };
+        Err(StorageError::damaged(format!("key '{key}'"), format!("its value in {} {problem}", path.display())))
+    }
+
+    /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a
+    /// file that uses at most `spare_bytes`, an unused sixteenth is enough.
+    pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
+        let mut state = self.lock();
+        let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {
+            usage.length = usage.length.or_else(|| Some(fs::metadata(self.path(*file)).ok()?.len()));
+            let min_unused = if usage.used <= spare_bytes { usage.used / 15 } else { usage.used };
+            let is_sparse = !usage.is_searched && Some(usage.used + min_unused) < usage.length;
+            (usage.used == 0 || is_sparse).then_some((*file, *usage))
+        });
+        sparse.collect()
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.lock().files.values().map(|usage| usage.used).sum()
+    }
+
+    pub(crate) fn is_used(&self, file: u64) -> bool {
+        self.lock().files.get(&file).is_some_and(|usage| usage.used > 0)
+    }
+
+    pub(crate) fn note_searched(&self, file: u64) {
+        self.lock().files.entry(file).and_modify(|usage| usage.is_searched = true);
+    }
+
+    /// Forgets an unused file. If the caller does not remove it, the next start finds it again.
+    pub(crate) fn forget(&self, file: u64) {
+        self.lock().files.remove(&file);
+    }
+
+    pub(crate) fn path(&self, file: u64) -> PathBuf {
+        self.directory.join(format!("{file:020}"))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ValueFileState> {
+        // No commit follows one that panicked.
+        self.state.lock()
+    }
+}

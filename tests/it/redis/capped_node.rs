@@ -1,0 +1,90 @@
+//! Nodes with 1 GiB of memory each. They run in containers of the image `CAUSEWAY_IMAGE`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::client::Client;
+use crate::support::api::Api;
+use crate::support::{free_ports, setting, until};
+
+/// A large command may have to wait for many others.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+fn docker(arguments: &str) -> String {
+    let output = Command::new("docker").args(arguments.split(' ')).output().expect("this test needs Docker");
+    assert!(output.status.success(), "docker {arguments}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+/// A node that the kernel kills if it needs more than 1 GiB. Its container and volume are removed on drop.
+pub(super) struct CappedNode {
+    container: String,
+    pub(super) api: Api,
+    pub(super) redis_port: u16,
+}
+
+impl CappedNode {
+    pub(super) async fn cluster() -> [Self; 3] {
+        let peer_ports = free_ports();
+        let nodes = [0, 1, 2].map(|id| Self::start(id, peer_ports));
+        for node in &nodes {
+            node.until_ready().await;
+        }
+        nodes
+    }
+
+    fn start(id: usize, peer_ports: [u16; 3]) -> Self {
+        let [http_port, redis_port] = free_ports();
+        let peers = [0, 1, 2].map(|peer| format!("{peer}=http://127.0.0.1:{}", peer_ports[peer])).join(",");
+        let container = docker(&format!(
+            "run --detach --memory 1g --memory-swap 1g --network host --volume /data --no-healthcheck \
+            --env CAUSEWAY_NODE_ID={id} --env CAUSEWAY_PEERS={peers} --env CAUSEWAY_LISTEN=127.0.0.1:{http_port} \
+            --env CAUSEWAY_REDIS_LISTEN=127.0.0.1:{redis_port} --env CAUSEWAY_PEER_LISTEN=127.0.0.1:{} {}",
+            peer_ports[id],
+            setting("CAUSEWAY_IMAGE")
+        ));
+        let node = Self { container, api: Api::new(http_port), redis_port };
+        assert_eq!(node.inspect("{{.HostConfig.Memory}}"), (1 << 30).to_string(), "Docker can't limit memory here");
+        node
+    }
+
+    fn inspect(&self, template: &str) -> String {
+        docker(&format!("inspect --format {template} {}", self.container))
+    }
+
+    pub(super) fn client(&self) -> Client {
+        let client = Client::connect(self.redis_port);
+        client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        client
+    }
+
+    async fn until_ready(&self) {
+        until(async || self.api.is_ready().await.then_some(()), async || "a node is not ready".into()).await;
+    }
+}
+
+impl Drop for CappedNode {
+    fn drop(&mut self) {
+        // A second panic would end all tests, so errors are ignored.
+        let run = |arguments: &[&str]| Command::new("docker").args(arguments).arg(&self.container).output();
+        if std::thread::panicking() {
+            eprintln!("{:?}", run(&["inspect", "--format", "out of memory: {{.State.OOMKilled}}"]));
+            eprintln!("{:?}", run(&["logs", "--tail", "10"]));
+        }
+        let _ = run(&["rm", "--force", "--volumes"]);
+    }
+}
+
+/// Checks that all nodes apply the ops of node 0, and that one can replay them. Then `read` must return `expected`.
+pub(super) async fn check_nodes_survive(nodes: &[CappedNode; 3], read: &str, expected: usize) {
+    nodes[0].client().call("SET mark 1; WAIT 2 0");
+    for action in ["kill", "wait", "start"] {
+        docker(&format!("{action} {}", nodes[1].container));
+    }
+    nodes[1].until_ready().await;
+    for node in nodes {
+        node.client().expect(read, json!([expected]));
+    }
+}

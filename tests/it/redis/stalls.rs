@@ -1,0 +1,119 @@
+//! No command holds up other clients for longer than it must, and the slow log shows those that did.
+
+use serde_json::json;
+
+use super::RedisNode;
+use super::access::{client_with, node_with};
+use super::client::{assert_error, encode, strings};
+use super::cliffs::{DELETE_SCANNED, fill, read_long_array};
+use crate::support::tokens::issue;
+use crate::support::until;
+
+const NO_TIME_LIMIT: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "60000");
+
+#[tokio::test]
+async fn endless_reads_in_pipelines_with_writes_hold_nobody_up() {
+    const READERS: usize = 8;
+    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let mut client = node.client();
+    fill(&mut client, "SADD s", "#", 10_000);
+    let endless = format!("SINTERCARD 50000{}", " s".repeat(50_000));
+    let mut readers = [(); READERS].map(|()| node.client());
+    for (reader, read) in readers.iter_mut().zip([endless.clone(), format!("MULTI; {endless}; EXEC")].iter().cycle()) {
+        reader.send(&encode(&format!("INCR begun; {read}; INCR ended")));
+    }
+    let have_begun = async || (client.call("INCRBY begun 0") == READERS).then_some(());
+    until(have_begun, async || "a reader has not begun".into()).await;
+    assert_eq!(node.process.api.get("/livez").await.status, 200);
+    client.expect("SET a 1; DBSIZE; KEYS a; GET ended", json!(["+OK", 3, ["a"], null]));
+}
+
+#[tokio::test]
+async fn a_long_read_in_a_pipeline_leaves_the_writer_and_keeps_its_place() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let ops = async || node.process.api.metric("causeway_commit_ops_sum").await.unwrap();
+    fill(&mut client, "SADD s", "#", 5_000);
+    for read in ["SMEMBERS s", "MULTI; SMEMBERS s; EXEC"] {
+        let before = ops().await;
+        let replies = client.pipeline(&format!("SADD s new; {read}; SREM s new"));
+        let [added, .., members, removed] = &replies[..] else { panic!("{replies:?}") };
+        assert_eq!([added, removed], [1, 1]);
+        assert_eq!(strings(if members[0].is_array() { &members[0] } else { members }).len(), 5_001);
+        assert_eq!(ops().await - before, 2.0);
+    }
+}
+
+#[tokio::test]
+async fn time_limit_of_a_script_holds_inside_a_command() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_MS", "50")]).await;
+    let mut client = node.client();
+    fill(&mut client, "SADD s", "#", 20_000);
+    // Without the limit, each would take longer than the client waits.
+    for command in ["'SUNION'", "'SINTER'", "'ZUNION', 7000", "'ZINTERSTORE', 'to', 7000"] {
+        let script = format!("local s = {{}} for i = 1, 7000 do s[i] = 's' end redis.pcall({command}, unpack(s))");
+        assert_error(&client.script(&script), "CAUSEWAY_MAX_SCRIPT_MS");
+    }
+}
+
+#[tokio::test]
+async fn scan_in_a_script_sees_the_keys_that_it_has_changed() {
+    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let mut client = node.client();
+    fill(&mut client, "MSET", "cache:# v", 3_000);
+    let changes =
+        "redis.call('MSET', 'a', 1, 'cache:', 1, 'cache:z', 1, 'z', 1) redis.call('DEL', 'cache:000000000007')";
+    assert_eq!(client.script(&format!("{changes} {DELETE_SCANNED}")), 3_001);
+    client.expect("KEYS *", json!([["a", "z"]]));
+}
+
+#[tokio::test]
+async fn unread_large_reply_keeps_out_only_other_large_ones() {
+    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let [mut client, mut stalled, mut next] = [(); 3].map(|()| node.client());
+    client.call(&format!("SET v {}", "v".repeat(1 << 20)));
+    let read = |mebibytes| encode(&format!("MGET{}", " v".repeat(mebibytes)));
+    stalled.send(&read(70));
+    stalled.stream.peek(&mut [0]).unwrap();
+    next.send(&read(20));
+    client.send(&read(15));
+    assert_eq!(read_long_array(&mut client), 15);
+    assert_eq!(client.script("return #('x'):rep(2e7)"), 20_000_000, "the large turn is free");
+    assert_eq!([read_long_array(&mut stalled), read_long_array(&mut next)], [70, 20]);
+}
+
+#[tokio::test]
+async fn slow_log_shows_a_refused_script_and_the_commands_of_a_transaction() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_MS", "20")]).await;
+    let mut client = node.client();
+    assert_error(&client.script("while true do end"), "CAUSEWAY_MAX_SCRIPT_MS");
+    assert_eq!(client.call("SLOWLOG GET 1")[0][3], json!(["EVAL", "while true do end", "0"]));
+    client.call("CONFIG SET slowlog-log-slower-than 0; MULTI; SET a 1; GET a; EXEC");
+    assert_eq!(client.call("SLOWLOG GET 1")[0][3], json!(["EXEC", "SET", "a", "1", "GET", "a"]));
+}
+
+#[tokio::test]
+async fn only_an_admin_sees_the_arguments_or_ends_the_connections_of_other_tokens() {
+    let issued = [("app", "read,write"), ("other", "read,write"), ("monitor", "status"), ("admin", "admin")]
+        .map(|(name, scopes)| issue(&[name, "--scope", scopes]));
+    let (node, _file) = node_with(&issued.each_ref()).await;
+    let [mut app, mut other, mut monitor, mut admin] = issued.each_ref().map(|token| client_with(&node, token));
+    admin.call("CONFIG SET slowlog-log-slower-than 0");
+    app.call(&format!("AUTH {}; APPEND k secret", issued[0].token));
+    for (client, sees_name, sees_value) in
+        [(&mut app, true, true), (&mut other, false, false), (&mut monitor, true, false), (&mut admin, true, true)]
+    {
+        let log = client.call("SLOWLOG GET -1").to_string();
+        assert_eq!(
+            ["APPEND", "secret", &issued[0].token].map(|text| log.contains(text)),
+            [sees_name, sees_value, false]
+        );
+    }
+    for client in [&mut other, &mut monitor] {
+        client.expect_error("SLOWLOG RESET", "NOPERM");
+        client.expect_error("CONFIG SET slowlog-log-slower-than 1", "NOPERM");
+        client.expect("CLIENT KILL TYPE normal", json!([0]));
+    }
+    admin.expect("CLIENT KILL USER app", json!([1]));
+    assert_eq!(app.next_reply(), None);
+}
