@@ -95,10 +95,18 @@ impl SmallDisk {
     /// they may be during a compaction.
     pub(crate) fn leave(&self, ballast: &Path, free: u64) {
         let file = fs::OpenOptions::new().create(true).append(true).open(ballast).unwrap();
-        // `fallocate` refuses a length of 0.
-        let length = (file.metadata().unwrap().len() + self.free()).saturating_sub(free).max(1);
-        file.set_len(length).unwrap();
-        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
+        for _ in 0..1_000 {
+            let allocated = file.metadata().unwrap().len();
+            // `fallocate` refuses a length of 0.
+            let length = (allocated + self.free()).saturating_sub(free).max(1);
+            file.set_len(length.min(allocated)).unwrap();
+            match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length) {
+                // A node has taken some of the free space meanwhile.
+                Err(rustix::io::Errno::NOSPC) => {}
+                result => return result.unwrap(),
+            }
+        }
+        panic!("the free space does not come to rest");
     }
 }
 
