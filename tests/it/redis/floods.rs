@@ -169,7 +169,9 @@ async fn announced_lengths_take_no_memory() {
 async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
     const FIELDS: usize = 1_500_000;
     // By default the allocator keeps freed buffers for a while, which adds 10 to 35 MiB here, depending on timing.
-    Flood::start_with(&[("MIMALLOC_PURGE_DELAY", "0")]).await.run("many arguments", 48 * MIB, |port| {
+    // The reply has a limit of its own, which must not hide the memory of the arguments.
+    let settings = [("MIMALLOC_PURGE_DELAY", "0"), ("CAUSEWAY_MAX_RESULT_BYTES", "8388608")];
+    Flood::start_with(&settings).await.run("many arguments", 48 * MIB, |port| {
         let mut client = Client::connect(port);
         client.call("HSET h f v");
         for (name, is_refused) in [("HMGET", true), ("HDEL", false)] {
