@@ -42,7 +42,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
             COLLECTION_WRITE,
             "«element_entry(entry.next, changes.continued.as_ref(), address, &change, times)»",
             "{
-                let written = ElementChange { edit: ElementEdit::Write, ..change.clone() };
+                let written = ElementChange { edit: ElementEdit::Write, ..*change.clone() };
                 element_entry(entry.next, changes.continued.as_ref(), address, &written, times)
             }",
         )],
