@@ -211,8 +211,6 @@ impl WatchStream {
         let read = watched_log.after(node, position, view.position, &keys.prefix).await;
         // The error was logged already.
         let ChangeBatch { changes, end } = read.map_err(|_| StreamEnd::Failed)?.ok_or_else(|| self.lost())?;
-        // An op is in the log before readers see its keys.
-        node.advanced(end.position() - 1).await.ok_or(StreamEnd::Stopping)?;
         let mut changes = VecDeque::from(changes);
         while !changes.is_empty() {
             let piece = self.next_piece(&mut changes).await.map_err(|_| StreamEnd::Failed)?;

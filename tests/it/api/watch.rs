@@ -5,12 +5,14 @@ mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causeway::causality::Dot;
 use causeway::format::context;
 use causeway::http::{HttpLimits, HttpOptions};
 use causeway::listen::ListenOptions;
+use causeway::storage::{BatchLimit, Storage};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -435,4 +437,25 @@ async fn read_plus_watch_mirrors_a_prefix() {
     let held = Mirror::read(node, "k", &context).await;
     assert_eq!(mirror, held);
     assert!(held.0.values().any(|siblings| siblings.len() > 1), "no siblings: {held:?}");
+}
+
+#[tokio::test]
+async fn no_event_is_ahead_of_the_keys() {
+    let http = HttpOptions { watch_keep_alive: Duration::from_millis(50), ..HttpOptions::default() };
+    let (node, storage) = Node::with_faults(Setup { http, ..Setup::default() }).await;
+    node.put("visible", "1").await;
+    storage.hold_written_commits.store(true, Ordering::SeqCst);
+    let watching = async {
+        let is_logged = async || storage.disk().ops_after(1, BatchLimit { ops: 1, bytes: 1 }).unwrap().pop();
+        until(is_logged, async || "the second op is not in the log".into()).await;
+        let mut watch = Watch::open(&node, "?after=0").await;
+        let mut names = Vec::new();
+        for _ in 0..3 {
+            names.push(watch.0.next().await.unwrap().unwrap().name);
+        }
+        storage.hold_written_commits.store(false, Ordering::SeqCst);
+        names
+    };
+    let (_, names) = tokio::join!(node.put("logged", "2"), watching);
+    assert_eq!(names[1..], ["change", "cursor"]);
 }

@@ -22,6 +22,8 @@ pub(crate) struct Faulty {
     pub(crate) panic_on_reads: AtomicBool,
     /// Commits wait while this is set.
     pub(crate) hold_commits: AtomicBool,
+    /// Commits are written, but don't return while this is set.
+    pub(crate) hold_written_commits: AtomicBool,
     /// Reads of the whole state wait while this is set.
     pub(crate) hold_snapshots: AtomicBool,
     /// Reads of the whole state return damaged data while this is set.
@@ -36,6 +38,7 @@ impl Faulty {
             fail_reads: AtomicBool::new(false),
             panic_on_reads: AtomicBool::new(false),
             hold_commits: AtomicBool::new(false),
+            hold_written_commits: AtomicBool::new(false),
             hold_snapshots: AtomicBool::new(false),
             damage_snapshots: AtomicBool::new(false),
         }
@@ -47,6 +50,12 @@ impl Faulty {
             return Err(StorageError::Engine("told to fail".to_owned()));
         }
         Ok(())
+    }
+}
+
+fn wait_while(switch: &AtomicBool) {
+    while switch.load(Ordering::SeqCst) {
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -72,17 +81,13 @@ impl Storage for Faulty {
     }
 
     fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        while self.hold_commits.load(Ordering::SeqCst) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_while(&self.hold_commits);
         self.check(&self.fail_commits)?;
-        self.inner.commit(batch, checkpoint)
+        self.inner.commit(batch, checkpoint).map(|()| wait_while(&self.hold_written_commits))
     }
 
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
-        while self.hold_snapshots.load(Ordering::SeqCst) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_while(&self.hold_snapshots);
         self.check(&self.fail_reads)?;
         let snapshot = self.inner.snapshot()?;
         Ok(if self.damage_snapshots.load(Ordering::SeqCst) { Arc::new(UnreadableSnapshot(snapshot)) } else { snapshot })

@@ -70,9 +70,11 @@ impl WatchedLog {
         end: u64,
         prefix: &Arc<str>,
     ) -> Result<Option<ChangeBatch>, Problem> {
+        // An op is in the log a moment before readers see its keys.
+        let limit = BatchLimit { ops: BATCH.ops.min((end - position) as usize), ..BATCH };
         if end - position > RECENT_OPS as u64 {
             let _reader = self.readers.acquire().await;
-            return read_alone(node.clone(), position, prefix.clone()).await;
+            return read_alone(node.clone(), position, limit, prefix.clone()).await;
         }
         if let Some(batch) = self.recent_after(position) {
             return Ok(Some(batch));
@@ -84,7 +86,7 @@ impl WatchedLog {
         let node = node.clone();
         let read = blocking(move || {
             let log = node.log_id();
-            node.ops_after(position, BATCH)?.iter().map(|op| decode(log, op)).collect()
+            node.ops_after(position, limit)?.iter().map(|op| decode(log, op)).collect()
         })
         .await;
         let changes: Vec<Arc<LoggedChange>> = read?;
@@ -123,9 +125,14 @@ fn goes_on(position: u64, next: u64) -> bool {
     next == position + 1
 }
 
-async fn read_alone(node: NodeHandle, position: u64, prefix: Arc<str>) -> Result<Option<ChangeBatch>, Problem> {
+async fn read_alone(
+    node: NodeHandle,
+    position: u64,
+    limit: BatchLimit,
+    prefix: Arc<str>,
+) -> Result<Option<ChangeBatch>, Problem> {
     blocking(move || {
-        let ops = node.ops_after(position, BATCH)?;
+        let ops = node.ops_after(position, limit)?;
         let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return Ok(None) };
         if !goes_on(position, first.position) {
             return Ok(None);

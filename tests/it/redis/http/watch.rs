@@ -109,22 +109,6 @@ async fn a_copy_of_floats_stays_right() {
     follow_concurrent_writes(&["DEL K", "SET K 10.5", "INCR K", "INCRBYFLOAT K 1"], &commands).await;
 }
 
-/// The watch reads the log while the node still applies the next large op to its keys.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_event_is_ahead_of_the_keys() {
-    const KEYS: usize = 5_000;
-    let node = RedisNode::start(&[]).await;
-    let mut follower = Follower::start(&node.process.api).await;
-    std::thread::scope(|scope| {
-        for (writer, mut client) in [node.client(), node.client(), node.client()].into_iter().enumerate() {
-            let commands = Vec::from_iter((0..KEYS).map(|key| format!("HSET {writer}/{key} a 1")));
-            scope.spawn(move || client.pipeline(&commands.join("; ")));
-        }
-    });
-    follower.sync(&node.process.api).await;
-    assert_eq!(follower.copy.len(), 3 * KEYS);
-}
-
 #[tokio::test]
 async fn a_float_is_text_until_a_whole_increment() {
     let node = RedisNode::start(&[]).await;
