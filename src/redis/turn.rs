@@ -22,8 +22,8 @@ use super::error::{CommandError, Need, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
 use crate::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 
-/// The steps of a read in a short turn.
-pub(super) const SHORT_STEPS: u64 = 4_096;
+/// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
+pub(super) const SHORT_STEPS: u64 = 1_024;
 /// The time of a script in a short turn. A rate limiter needs a hundredth of it.
 const SHORT_SCRIPT: Duration = Duration::from_millis(2);
 /// A write or a reply of more bytes needs a large turn.
