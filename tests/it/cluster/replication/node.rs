@@ -303,6 +303,19 @@ impl Plan {
         self.ways.iter().filter(|((from, to), _)| *from == node || *to == node).for_each(|(_, link)| link.cut());
     }
 
+    /// Starts all nodes, writes the key `first`, and waits until all links work. The first node finds the others away at
+    /// its start, which a test must not take for a cut.
+    pub(super) async fn start_linked(&self) -> Vec<Node> {
+        let nodes = self.start().await;
+        nodes[0].api.set("first", "1").await;
+        until_equal(&nodes, 1).await;
+        let links = || nodes.iter().flat_map(|node| node.handle.view().links.clone()).collect::<Vec<_>>();
+        let all_work =
+            async || links().iter().all(|link| link.heard.is_some() && link.away_since.is_none()).then_some(());
+        until(all_work, async || format!("{:?}", links())).await;
+        nodes
+    }
+
     pub(super) fn heal(&self) {
         self.ways.iter().for_each(|(_, link)| link.heal());
     }

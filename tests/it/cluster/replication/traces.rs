@@ -56,9 +56,7 @@ async fn stop(nodes: Vec<Node>) {
 async fn a_write_during_a_cut_is_one_trace() {
     let collector = Collector::bind("127.0.0.1:0").await;
     let plan = plan(&collector).await;
-    let nodes = plan.start().await;
-    nodes[1].api.set("first", "1").await;
-    until_equal(&nodes, 1).await;
+    let nodes = plan.start_linked().await;
     plan.cut_off(0);
     nodes[0].until_away(0).await;
     nodes[0].until_away(1).await;
@@ -90,15 +88,16 @@ async fn a_write_during_a_cut_is_one_trace() {
 async fn push_span_links_to_all_its_writes() {
     const OTHER: &str = "1af7651916cd43dd8448eb211c80319c";
     let collector = Collector::bind("127.0.0.1:0").await;
-    let plan = plan(&collector).await;
-    let nodes = plan.start().await;
-    until_equal(&nodes, 0).await;
+    // A third node could forward the writes first.
+    let mut plan = Plan::of(2, true).await;
+    plan.setups[0].collector = Some(collector.endpoint());
+    let nodes = plan.start_linked().await;
     plan.cut_off(0);
     nodes[0].until_away(0).await;
     set_traced(&nodes[0].api, "key", "value", TRACE).await;
     set_traced(&nodes[0].api, "other", "value", OTHER).await;
     plan.heal();
-    until_equal(&nodes, 2).await;
+    until_equal(&nodes, 3).await;
     // Wait for the span of the successful push: node1 has the ops, and may have acknowledged them, before the push is
     // answered. A stop in between would abort the push.
     let is_push = |span: &Span| span.trace_id == TRACE && span.name == "push node1" && !span.is_error;
@@ -178,9 +177,7 @@ async fn trace_survives_writer_crash() {
 async fn forwarded_op_stays_in_its_trace() {
     let collector = Collector::bind("127.0.0.1:0").await;
     let plan = plan(&collector).await;
-    let nodes = plan.start().await;
-    nodes[1].api.set("first", "1").await;
-    until_equal(&nodes, 1).await;
+    let nodes = plan.start_linked().await;
     plan.way(0, 2).cut();
     plan.way(2, 0).cut();
     set_traced(&nodes[0].api, "key", "value", TRACE).await;

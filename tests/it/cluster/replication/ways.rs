@@ -33,9 +33,7 @@ async fn writes_replicate_to_every_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_node_catches_up_after_heal() {
     let plan = Plan::of(3, true).await;
-    let nodes = plan.start().await;
-    nodes[0].api.set("before", "1").await;
-    until_equal(&nodes, 1).await;
+    let nodes = plan.start_linked().await;
     plan.cut_off(2);
     nodes[0].until_away(1).await;
     nodes[2].until_away(0).await;
@@ -55,9 +53,7 @@ async fn unreachable_node_catches_up_after_heal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_can_only_call_out_gets_nothing() {
     let plan = Plan::of(2, true).await;
-    let nodes = plan.start().await;
-    nodes[1].api.set("first", "1").await;
-    until_equal(&nodes, 1).await;
+    let nodes = plan.start_linked().await;
     plan.way(0, 1).cut();
     nodes[0].until_away(0).await;
     nodes[0].api.set("key", "value").await;
