@@ -48,7 +48,7 @@ x-environment: &environment
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-http://jaeger:4317}
 
 services:
-  # Runs once before the nodes, and provides the cluster's secret (docs/security.md). It uses deploy/secrets/cluster if that
+  # Runs once before the nodes, and provides the cluster's secret (docs/operating/security.md). It uses deploy/secrets/cluster if that
   # file exists. Otherwise it keeps the secret in the volume, or creates one.
   secret:
     image: *image
@@ -71,7 +71,7 @@ services:
 
   # CAUSEWAY_PEER_LISTEN is a host name: the node accepts peers only at that name's address, so clients
   # on `edge` can't reach the replication endpoints. CAUSEWAY_REDIS_ADVERTISE is the address that Sentinel clients get
-  # (docs/failover.md); these are for clients on the host.
+  # (docs/redis/failover.md); these are for clients on the host.
   node0:
     <<: *node
     container_name: node0

@@ -54,7 +54,7 @@ tests:
             exp_annotations:
               summary: "a does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/alerts.md#causewaynodedown
+              runbook: docs/operating/alerts.md#causewaynodedown
       - alertname: CausewayReadOnly
         eval_time: 1m
         exp_alerts:
@@ -62,7 +62,7 @@ tests:
             exp_annotations:
               summary: "b is read-only"
               description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
-              runbook: docs/alerts.md#causewayreadonly
+              runbook: docs/operating/alerts.md#causewayreadonly
 
   # In Kubernetes, targets are pods. A deleted pod is no longer a target, and a recreated pod has a new address.
   - name: pods that are deleted, recreated, or hung
@@ -90,12 +90,12 @@ tests:
             exp_annotations:
               summary: "node1 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/alerts.md#causewaynodedown
+              runbook: docs/operating/alerts.md#causewaynodedown
           - exp_labels: {severity: critical, job: causeway, namespace: a, pod: causeway-3, instance: "10.0.0.13:8000"}
             exp_annotations:
               summary: "10.0.0.13:8000 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/alerts.md#causewaynodedown
+              runbook: docs/operating/alerts.md#causewaynodedown
       - {alertname: CausewayNotScraped, eval_time: 10m}
 
   - name: a pod that is cut off from the others, and one that was removed from the list of the first of them
@@ -129,7 +129,7 @@ tests:
             exp_annotations:
               summary: "node1:8000 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/alerts.md#causewaynodedown
+              runbook: docs/operating/alerts.md#causewaynodedown
 
   - name: all pods are gone
     interval: 1m
@@ -144,7 +144,7 @@ tests:
             exp_annotations:
               summary: "Prometheus finds no node"
               description: "All are gone, or it does not know where they are. It can raise no other alert about them."
-              runbook: docs/alerts.md#causewaynotscraped
+              runbook: docs/operating/alerts.md#causewaynotscraped
 
   - name: records that are damaged, and stay so
     interval: 1m
@@ -162,7 +162,7 @@ tests:
             exp_annotations:
               summary: "a has damaged records (keys) that are not repaired"
               description: "Some reads of it fail. No peer gave it what it needs to repair itself."
-              runbook: docs/alerts.md#causewaydamage
+              runbook: docs/operating/alerts.md#causewaydamage
       - alertname: CausewayDamageFound
         eval_time: 2m
         exp_alerts:
@@ -170,7 +170,7 @@ tests:
             exp_annotations:
               summary: "a found damaged records"
               description: "They are repaired from its peers. What has damaged them is not: look at its disk."
-              runbook: docs/alerts.md#causewaydamagefound
+              runbook: docs/operating/alerts.md#causewaydamagefound
 
   - name: a copied volume that was started
     interval: 1m
@@ -186,12 +186,12 @@ tests:
             exp_annotations:
               summary: "a reports a duplicate node id (self)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-              runbook: docs/alerts.md#causewaytwins
+              runbook: docs/operating/alerts.md#causewaytwins
           - exp_labels: {severity: warning, instance: b, of: others}
             exp_annotations:
               summary: "b reports a duplicate node id (others)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-              runbook: docs/alerts.md#causewaytwins
+              runbook: docs/operating/alerts.md#causewaytwins
       - {alertname: CausewayTwins, eval_time: 5m}
 
   - name: a node that is started again and again
@@ -206,7 +206,7 @@ tests:
           - exp_labels: {severity: warning, job: causeway, instance: a}
             exp_annotations:
               summary: "a was started 3 times in 15 minutes"
-              runbook: docs/alerts.md#causewayrestarts
+              runbook: docs/operating/alerts.md#causewayrestarts
 
   - name: a partition
     interval: 1m
@@ -224,7 +224,7 @@ tests:
             exp_annotations:
               summary: "a can't reach node1"
               description: "Writes go on; those made here wait for it unless a third node can reach both."
-              runbook: docs/alerts.md#causewaypeeraway
+              runbook: docs/operating/alerts.md#causewaypeeraway
       - {alertname: CausewayOpsWait, eval_time: 10m}
       - alertname: CausewayOpsWait
         eval_time: 15m
@@ -233,7 +233,7 @@ tests:
             exp_annotations:
               summary: "The backlog from a to node1 is growing"
               description: "The oldest op has waited for 14m 0s."
-              runbook: docs/alerts.md#causewayopswait
+              runbook: docs/operating/alerts.md#causewayopswait
       # The alert for the unreachable peer already covers this.
       - {alertname: CausewayPushesFail, eval_time: 30m}
 
@@ -253,7 +253,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, peer: node1, outcome: malformed}
             exp_annotations:
               summary: "node1 answers a, and pushes to it fail: malformed"
-              runbook: docs/alerts.md#causewaypushesfail
+              runbook: docs/operating/alerts.md#causewaypushesfail
       - {alertname: CausewayReplicationSlow, eval_time: 5m}
       - alertname: CausewayReplicationSlow
         eval_time: 15m
@@ -261,7 +261,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, peer: node2}
             exp_annotations:
               summary: "Replication from a to node2 is slow: p99 is 3.96s"
-              runbook: docs/alerts.md#causewayreplicationslow
+              runbook: docs/operating/alerts.md#causewayreplicationslow
 
   - name: limits
     interval: 1m
@@ -280,11 +280,11 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a holds many ops that wait for dependencies: 60% of its buffer"
-              runbook: docs/alerts.md#causewaydeliverybufferfills
+              runbook: docs/operating/alerts.md#causewaydeliverybufferfills
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b holds many ops that wait for dependencies: 70% of its buffer"
-              runbook: docs/alerts.md#causewaydeliverybufferfills
+              runbook: docs/operating/alerts.md#causewaydeliverybufferfills
       - {alertname: CausewayOverloaded, eval_time: 1m}
       - alertname: CausewayOverloaded
         eval_time: 3m
@@ -292,11 +292,11 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a refuses requests: too much at once"
-              runbook: docs/alerts.md#causewayoverloaded
+              runbook: docs/operating/alerts.md#causewayoverloaded
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b refuses requests: too much at once"
-              runbook: docs/alerts.md#causewayoverloaded
+              runbook: docs/operating/alerts.md#causewayoverloaded
 
   - name: a disk
     interval: 1m
@@ -311,7 +311,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "The disk of a will be full within a day at this rate"
-              runbook: docs/alerts.md#causewaydiskfills
+              runbook: docs/operating/alerts.md#causewaydiskfills
       - {alertname: CausewayDiskLow, eval_time: 6h}
       - alertname: CausewayDiskLow
         eval_time: 7h
@@ -320,7 +320,7 @@ tests:
             exp_annotations:
               summary: "The disk of a is almost full: 8% are free"
               description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
-              runbook: docs/alerts.md#causewaydisklow
+              runbook: docs/operating/alerts.md#causewaydisklow
 
   - name: refused peers
     interval: 1m
@@ -337,7 +337,7 @@ tests:
             exp_annotations:
               summary: "a refuses unauthenticated peer requests: wrong-mac"
               description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
-              runbook: docs/alerts.md#causewaypeersrefused
+              runbook: docs/operating/alerts.md#causewaypeersrefused
       - {alertname: CausewayPeersRefused, eval_time: 30m}
 
   - name: certificates and other files
@@ -358,7 +358,7 @@ tests:
             exp_annotations:
               summary: "The certificate of a expires in 6d 0h 0m 0s"
               description: "Then clients and nodes that check it don't connect to it any more."
-              runbook: docs/alerts.md#causewaycertificateexpires
+              runbook: docs/operating/alerts.md#causewaycertificateexpires
       - {alertname: CausewayFileBad, eval_time: 10m}
       - alertname: CausewayFileBad
         eval_time: 12m
@@ -367,7 +367,7 @@ tests:
             exp_annotations:
               summary: "a can't use a file with secrets, tokens or certificates"
               description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
-              runbook: docs/alerts.md#causewayfilebad
+              runbook: docs/operating/alerts.md#causewayfilebad
 
   - name: conflicts, clocks and traces
     interval: 1m
@@ -383,7 +383,7 @@ tests:
           - exp_labels: {severity: info, instance: a}
             exp_annotations:
               summary: "More and more keys have several values: 40"
-              runbook: docs/alerts.md#causewayconflictsgrow
+              runbook: docs/operating/alerts.md#causewayconflictsgrow
       - {alertname: CausewayClockSkew, eval_time: 4m}
       - alertname: CausewayClockSkew
         eval_time: 10m
@@ -391,7 +391,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Clocks differ: an op is 2.5s ahead of the clock of a"
-              runbook: docs/alerts.md#causewayclockskew
+              runbook: docs/operating/alerts.md#causewayclockskew
       - {alertname: CausewayClockSkew, eval_time: 30m}
       - {alertname: CausewaySpansLost, eval_time: 5m}
       - alertname: CausewaySpansLost
@@ -400,7 +400,7 @@ tests:
           - exp_labels: {severity: info, instance: a, reason: collector}
             exp_annotations:
               summary: "Traces of a have gaps: collector"
-              runbook: docs/alerts.md#causewayspanslost
+              runbook: docs/operating/alerts.md#causewayspanslost
 
   - name: a clock that is two hours behind, and a horizon that stands still
     interval: 1m
@@ -415,7 +415,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "The clock of a is 2h 0m 0s from the members' median"
-              runbook: docs/alerts.md#causewayclockoffset
+              runbook: docs/operating/alerts.md#causewayclockoffset
       - {alertname: CausewayClockOffset, eval_time: 12m}
       - {alertname: CausewayRemovalStalled, eval_time: 60m}
       - alertname: CausewayRemovalStalled
@@ -424,7 +424,7 @@ tests:
           - exp_labels: {severity: info, instance: a}
             exp_annotations:
               summary: "a can't remove expired values"
-              runbook: docs/alerts.md#causewayremovalstalled
+              runbook: docs/operating/alerts.md#causewayremovalstalled
 
   - name: one command over a limit
     interval: 1m
@@ -438,7 +438,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, setting: CAUSEWAY_MAX_ENTRIES}
             exp_annotations:
               summary: "A limit of a refuses Redis commands: CAUSEWAY_MAX_ENTRIES"
-              runbook: docs/alerts.md#causewaylimitrefusals
+              runbook: docs/operating/alerts.md#causewaylimitrefusals
       - {alertname: CausewayLimitRefusals, eval_time: 25m}
 
   - name: one job that two nodes have popped
@@ -453,5 +453,5 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Consumers at a and at another node got the same jobs"
-              runbook: docs/alerts.md#causewaydoublepops
+              runbook: docs/operating/alerts.md#causewaydoublepops
       - {alertname: CausewayDoublePops, eval_time: 25m}

@@ -61,7 +61,7 @@ impl CliError {
         move |source| Self::File { path: path.to_owned(), source }
     }
 
-    /// Returns the exit code, as `--help` and `docs/cli.md` list it.
+    /// Returns the exit code, as `--help` and `docs/operating/cli.md` list it.
     pub(super) fn code(&self) -> u8 {
         match self {
             Self::Closed => 0,

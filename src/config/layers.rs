@@ -43,7 +43,7 @@ pub struct Setting {
     pub key: &'static str,
     /// The value if no other layer has one.
     pub default: Option<&'static str>,
-    /// The description in `--help` and docs/configuration.md.
+    /// The description in `--help` and docs/operating/configuration.md.
     pub about: &'static str,
 }
 

@@ -322,10 +322,10 @@ fn a_health_check_needs_only_the_address() {
     assert!(own(&[("CAUSEWAY_LISTEN", "somewhere")]).is_err());
 }
 
-/// docs/configuration.md lists exactly the settings in [`SETTINGS`], with their defaults and descriptions.
+/// docs/operating/configuration.md lists exactly the settings in [`SETTINGS`], with their defaults and descriptions.
 #[test]
 fn docs_list_exactly_the_settings() {
-    let document = include_str!("../../docs/configuration.md");
+    let document = include_str!("../../docs/operating/configuration.md");
     let listed = document.lines().filter(|line| line.starts_with("| `CAUSEWAY_"));
     let rows = SETTINGS.iter().map(|setting| {
         let default = setting.default.map_or(String::new(), |default| format!("`{default}`"));

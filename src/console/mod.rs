@@ -3,7 +3,7 @@
 //! The page is a client like any other: it uses the client API from the browser, so this module only serves files.
 //! Promises: the bytes and the `ETag` of a file never change while the process runs; the policy lets the browser run
 //! and load nothing but these files, whatever keys and values contain. Must not know the node or its data.
-//! docs/observability.md is for users.
+//! docs/operating/observability.md is for users.
 
 #[cfg(test)]
 mod tests;

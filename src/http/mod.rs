@@ -1,4 +1,4 @@
-//! The client API. `docs/http-api.md` describes it for users.
+//! The client API. `docs/http/api.md` describes it for users.
 //!
 //! This module checks each request against all limits, calls the [`NodeHandle`], and answers with text. A refusal is a
 //! problem with a stable `type` ([`problem::Kind`] lists them all). The request changed nothing, unless the problem

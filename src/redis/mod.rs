@@ -1,4 +1,4 @@
-//! The Redis protocol: a second way to the same keys. `docs/redis.md` describes it for users.
+//! The Redis protocol: a second way to the same keys. `docs/redis/overview.md` describes it for users.
 //!
 //! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one

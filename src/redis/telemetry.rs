@@ -1,4 +1,4 @@
-//! The metrics and spans of the Redis protocol (docs/observability.md). Neither shows keys or values, and clients can't
+//! The metrics and spans of the Redis protocol (docs/operating/observability.md). Neither shows keys or values, and clients can't
 //! choose labels.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-"""Libraries in Sentinel mode, with the settings of docs/failover.md. All of them write at the same time."""
+"""Libraries in Sentinel mode, with the settings of docs/redis/failover.md. All of them write at the same time."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""The commands of docs/recipes.md, and what the page says about partitions."""
+"""The commands of docs/redis/recipes.md, and what the page says about partitions."""
 
 import re
 import shlex
@@ -9,7 +9,7 @@ import pytest
 from nodes import ROOT, Cluster, Node, until
 from support import ask, double_pops, output_of
 
-PAGE = (ROOT / "docs/recipes.md").read_text()
+PAGE = (ROOT / "docs/redis/recipes.md").read_text()
 SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
 
 

@@ -30,7 +30,7 @@ resources:
   requests:
     cpu: 500m
     memory: 1Gi
-  # docs/operations.md, Memory, says what this covers. A CPU limit would only add latency.
+  # docs/operating/operations.md, Memory, says what this covers. A CPU limit would only add latency.
   limits:
     memory: 1Gi
 
@@ -127,5 +127,5 @@ networkPolicy:
   # Further egress rules, such as one for a trace collector.
   egress: []
 
-# Further variables for all nodes (docs/configuration.md), such as CAUSEWAY_CACHE_BYTES or OTEL_EXPORTER_OTLP_ENDPOINT.
+# Further variables for all nodes (docs/operating/configuration.md), such as CAUSEWAY_CACHE_BYTES or OTEL_EXPORTER_OTLP_ENDPOINT.
 settings: {}

@@ -8,7 +8,7 @@ resources:
   - networkpolicy.yaml
   - poddisruptionbudget.yaml
 
-# The settings of all nodes (docs/configuration.md). The ConfigMap's name contains a hash of its content, so a change restarts the
+# The settings of all nodes (docs/operating/configuration.md). The ConfigMap's name contains a hash of its content, so a change restarts the
 # nodes, one after the other.
 configMapGenerator:
   - name: causeway

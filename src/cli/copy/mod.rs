@@ -1,4 +1,4 @@
-//! `causeway copy`: copies keys from one server of the Redis protocol to another. docs/moving.md describes it for users.
+//! `causeway copy`: copies keys from one server of the Redis protocol to another. docs/redis/moving.md describes it for users.
 //!
 //! It uses only ordinary commands, so either side can be Redis, Valkey or a node. It replaces each key at the target, so
 //! a second run doubles nothing. It never writes to the source.

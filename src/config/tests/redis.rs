@@ -63,7 +63,7 @@ fn each_open_port_without_tokens_gets_one_warning() {
 fn documented_file_for_three_sites_loads_without_a_warning() {
     let (_secret, secret) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
     let (_tokens, tokens) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
-    let (_, section) = include_str!("../../../docs/configuration.md").split_once("## Three sites").unwrap();
+    let (_, section) = include_str!("../../../docs/operating/configuration.md").split_once("## Three sites").unwrap();
     let text = section.split("```").nth(1).unwrap().strip_prefix("toml").unwrap();
     let (_file, sources) =
         file(&text.replace("/etc/causeway/secret", &secret).replace("/etc/causeway/tokens", &tokens));

@@ -1,4 +1,4 @@
-// The console's calls to this node's API, which docs/http-api.md describes.
+// The console's calls to this node's API, which docs/http/api.md describes.
 
 import * as token from "./token.js";
 

@@ -1,4 +1,4 @@
-//! Checks the tokens of requests (docs/security.md).
+//! Checks the tokens of requests (docs/operating/security.md).
 //!
 //! No part of a body is read before the token is known to permit the call. A call without a rule needs a token, too.
 //! Tokens are shown nowhere. This module does not know where they come from.

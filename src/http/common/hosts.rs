@@ -1,5 +1,5 @@
 //! Checks the host name and the origin of requests, so that web pages can't use a browser as a bridge to nodes that
-//! only the browser can reach (docs/security.md).
+//! only the browser can reach (docs/operating/security.md).
 //!
 //! A page can make its own host name lead to a node's address (DNS rebinding). The browser then believes that page and
 //! node have one origin, but its requests still name the page's host. A page can also send requests to the node's own

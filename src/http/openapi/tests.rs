@@ -147,7 +147,7 @@ fn text_is_the_first_content_type() {
 
 #[test]
 fn problem_members_match_the_docs() {
-    let documented = include_str!("../../../docs/http-api.md");
+    let documented = include_str!("../../../docs/http/api.md");
     let rows: Vec<&str> = documented.lines().filter(|line| line.starts_with("| `/problems/")).collect();
     assert_eq!(rows.len(), Kind::ALL.len());
     for kind in Kind::ALL {

@@ -1,4 +1,4 @@
-//! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/failover.md describes them for users.
+//! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
 //! A node with a [`ClientAddress`] asks each peer for its [`RoleReport`] several times a second; `replication` makes the
 //! calls. [`choice`] has the rule. Its result is the [`Directory`], from which the Redis port answers. Nothing is

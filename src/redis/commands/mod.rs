@@ -311,8 +311,8 @@ mod tests {
             let title = format!("{:?}", group[0].group).replace("SortedSets", "Sorted sets");
             table += &format!("\n| {title} | {} |", names.join(", "));
         }
-        let page = include_str!("../../../docs/redis.md");
+        let page = include_str!("../../../docs/redis/overview.md");
         let listed = page.split_once("<!-- commands -->").and_then(|(_, rest)| rest.split_once("<!-- /commands -->"));
-        assert!(listed.is_some_and(|(listed, _)| listed.trim() == table), "docs/redis.md must have:\n{table}");
+        assert!(listed.is_some_and(|(listed, _)| listed.trim() == table), "docs/redis/overview.md must have:\n{table}");
     }
 }

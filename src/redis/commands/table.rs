@@ -1,4 +1,4 @@
-//! All commands. `COMMAND` and the list in docs/redis.md are made from this table.
+//! All commands. `COMMAND` and the list in docs/redis/overview.md are made from this table.
 
 use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
 use super::Flag::{

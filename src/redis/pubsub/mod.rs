@@ -1,4 +1,4 @@
-//! Publish and subscribe. `docs/messages.md` describes them for users.
+//! Publish and subscribe. `docs/redis/messages.md` describes them for users.
 //!
 //! A message travels in an op, and the node hands it to the [`Broker`] when that op is visible. The broker's own thread,
 //! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.

@@ -1,4 +1,4 @@
-//! Lua scripts. `docs/scripts.md` describes them for users.
+//! Lua scripts. `docs/redis/scripts.md` describes them for users.
 //!
 //! A script is [compiled](cache) once, and runs in the [`interpreter`] of the thread that runs its batch: a writer, or the
 //! [`thread`] for scripts that can't write. Its commands work on the batch's keyspace ([`mod@run`]), and [`conversions`] turn

@@ -2,7 +2,7 @@
 //!
 //! [`Tokens`] are for clients: they decide which client may do what.
 //!
-//! docs/internals/protocol.md describes the signatures, docs/security.md the threats. [`RequestSigner`] signs
+//! docs/internals/protocol.md describes the signatures, docs/operating/security.md the threats. [`RequestSigner`] signs
 //! requests to a peer and verifies the answers. [`RequestVerifier`] verifies requests of peers and signs the answers.
 //! Both take their keys from [`SharedKeyring`], which can be replaced at any time.
 //!

@@ -41,7 +41,7 @@ async fn state(node: &Node) -> (String, String) {
 
 /// Reads the documented problems: type → status.
 fn documented() -> BTreeMap<String, u16> {
-    let text = include_str!("../../../docs/http-api.md");
+    let text = include_str!("../../../docs/http/api.md");
     let rows = text.lines().filter_map(|line| line.strip_prefix("| `/problems/"));
     rows.map(|row| {
         let (kind, rest) = row.split_once("` | ").unwrap();
@@ -56,7 +56,7 @@ fn check(case: &Case, answer: &Answer, documented: &BTreeMap<String, u16>) {
     let Some(kind) = case.problem else {
         return;
     };
-    assert_eq!(documented.get(kind), Some(&case.status), "{name}: docs/http-api.md says otherwise");
+    assert_eq!(documented.get(kind), Some(&case.status), "{name}: docs/http/api.md says otherwise");
     assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{name}: {answer:?}");
     assert_eq!(answer.header("cache-control"), Some("no-store"), "{name}");
     if answer.body.is_empty() && case.method() == "HEAD" {

@@ -1,4 +1,4 @@
-//! The four scenarios of docs/guide.md for processes, each in its own network namespace, with the same ports and
+//! The four scenarios of docs/http/guide.md for processes, each in its own network namespace, with the same ports and
 //! iptables rules.
 
 use std::time::Duration;

@@ -148,7 +148,7 @@ async fn labels_contain_no_client_input() {
     assert!(!text.contains("private") && !text.contains("hidden"), "{text}");
 }
 
-/// docs/observability.md lists every metric with its type and labels, and no others.
+/// docs/operating/observability.md lists every metric with its type and labels, and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_about_metrics_is_complete_and_true() {
     let (cluster, redis_ports) = redis::cluster(&[]).await;
@@ -158,7 +158,7 @@ async fn the_page_about_metrics_is_complete_and_true() {
     let shown = scrape(cluster.api(0)).await;
 
     let mut listed: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
-    for line in include_str!("../../../docs/observability.md").lines() {
+    for line in include_str!("../../../docs/operating/observability.md").lines() {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
         let ["", names, kind, labels, meaning, ""] = columns[..] else { continue };
         if !["gauge", "counter", "histogram"].contains(&kind) {
@@ -171,28 +171,29 @@ async fn the_page_about_metrics_is_complete_and_true() {
     }
     assert!(listed.len() > 30, "{listed:?}");
     for (name, (kind, labels)) in &listed {
-        assert_eq!(shown.kinds.get(name), Some(kind), "{name} of docs/observability.md");
-        assert_eq!(&shown.labels_of(name), labels, "{name} of docs/observability.md");
+        assert_eq!(shown.kinds.get(name), Some(kind), "{name} of docs/operating/observability.md");
+        assert_eq!(&shown.labels_of(name), labels, "{name} of docs/operating/observability.md");
     }
     let unlisted: Vec<&String> = shown.kinds.keys().filter(|name| !listed.contains_key(*name)).collect();
-    assert!(unlisted.is_empty(), "not in docs/observability.md: {unlisted:?}");
+    assert!(unlisted.is_empty(), "not in docs/operating/observability.md: {unlisted:?}");
 }
 
 #[test]
 fn alerts_have_runbooks_and_use_documented_metrics() {
     let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
-    let (metrics, runbooks) = (include_str!("../../../docs/observability.md"), include_str!("../../../docs/alerts.md"));
+    let (metrics, runbooks) =
+        (include_str!("../../../docs/operating/observability.md"), include_str!("../../../docs/operating/alerts.md"));
     let names: Vec<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
     for name in &names {
-        assert!(runbooks.contains(&format!("\n## {name}\n")), "{name} has no section in docs/alerts.md");
-        assert!(alerts.contains(&format!("runbook: docs/alerts.md#{}\n", name.to_lowercase())), "{name}");
+        assert!(runbooks.contains(&format!("\n## {name}\n")), "{name} has no section in docs/operating/alerts.md");
+        assert!(alerts.contains(&format!("runbook: docs/operating/alerts.md#{}\n", name.to_lowercase())), "{name}");
     }
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    for text in [alerts, runbooks, include_str!("../../../docs/operations.md")] {
+    for text in [alerts, runbooks, include_str!("../../../docs/operating/operations.md")] {
         for word in text.split(|letter| !is_part(letter)).filter(|word| word.starts_with("causeway_")) {
             let name = word.strip_suffix("_bucket").unwrap_or(word);
-            assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/observability.md");
+            assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/operating/observability.md");
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::support::process::causeway;
 use crate::support::tokens::{self, issue};
 use crate::support::{free_ports, until};
 
-const MOVING: &str = include_str!("../../../docs/moving.md");
+const MOVING: &str = include_str!("../../../docs/redis/moving.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 /// In the year 2100.
 const END: u64 = 4_102_444_800_123;

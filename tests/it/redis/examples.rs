@@ -1,4 +1,4 @@
-//! Runs the table of examples in docs/data-types.md on three processes. Node 0 is A, and node 2 is B.
+//! Runs the table of examples in docs/redis/data-types.md on three processes. Node 0 is A, and node 2 is B.
 //!
 //! A cell has [steps](Step) between commas. Each example runs once for each [way of sending](Sending), on its own key.
 
@@ -11,7 +11,7 @@ use super::{cluster, cluster_with, until_newer};
 use crate::cluster::expiry::clocks::{Clocks, until_removal_ran};
 use crate::support::cluster::Cluster;
 
-const PAGE: &str = include_str!("../../../docs/data-types.md");
+const PAGE: &str = include_str!("../../../docs/redis/data-types.md");
 const A: usize = 0;
 const B: usize = 2;
 

@@ -37,7 +37,7 @@ fn read_only(command: &str) -> String {
 
 #[tokio::test]
 async fn the_script_of_the_docs_counts_hits() {
-    let (_, example) = include_str!("../../../docs/scripts.md").split_once("```lua").unwrap();
+    let (_, example) = include_str!("../../../docs/redis/scripts.md").split_once("```lua").unwrap();
     let (node, (script, _)) = (RedisNode::start(&[]).await, example.split_once("```").unwrap());
     let mut client = node.client();
     for hits in 1..=2 {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::support::PATIENCE;
 
 pub(crate) const README: &str = include_str!("../../../README.md");
-pub(crate) const GUIDE: &str = include_str!("../../../docs/guide.md");
+pub(crate) const GUIDE: &str = include_str!("../../../docs/http/guide.md");
 
 /// A command and its expected output.
 #[derive(Debug, PartialEq)]

@@ -1,4 +1,4 @@
-# Alerting rules. Each alert has a section in docs/alerts.md and a test in alerts-test.yml.
+# Alerting rules. Each alert has a section in docs/operating/alerts.md and a test in alerts-test.yml.
 groups:
   - name: causeway
     rules:
@@ -14,7 +14,7 @@ groups:
         annotations:
           summary: "{{ or $labels.instance $labels.peer }} does not answer"
           description: "The others take reads and writes; what only this node has arrives when it is back."
-          runbook: docs/alerts.md#causewaynodedown
+          runbook: docs/operating/alerts.md#causewaynodedown
 
       - alert: CausewayNotScraped
         expr: absent(up{job="causeway"})
@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "Prometheus finds no node"
           description: "All are gone, or it does not know where they are. It can raise no other alert about them."
-          runbook: docs/alerts.md#causewaynotscraped
+          runbook: docs/operating/alerts.md#causewaynotscraped
 
       - alert: CausewayReadOnly
         expr: causeway_read_only == 1
@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is read-only"
           description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
-          runbook: docs/alerts.md#causewayreadonly
+          runbook: docs/operating/alerts.md#causewayreadonly
 
       - alert: CausewayDamage
         expr: causeway_damage == 1
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged records ({{ $labels.part }}) that are not repaired"
           description: "Some reads of it fail. No peer gave it what it needs to repair itself."
-          runbook: docs/alerts.md#causewaydamage
+          runbook: docs/operating/alerts.md#causewaydamage
 
       - alert: CausewayDamageFound
         expr: increase(causeway_damaged_records_total[1h]) > 0
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found damaged records"
           description: "They are repaired from its peers. What has damaged them is not: look at its disk."
-          runbook: docs/alerts.md#causewaydamagefound
+          runbook: docs/operating/alerts.md#causewaydamagefound
 
       - alert: CausewayTwins
         expr: causeway_twins > 0
@@ -56,14 +56,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a duplicate node id ({{ $labels.of }})"
           description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-          runbook: docs/alerts.md#causewaytwins
+          runbook: docs/operating/alerts.md#causewaytwins
 
       - alert: CausewayRestarts
         expr: changes(process_start_time_seconds{job="causeway"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times in 15 minutes"
-          runbook: docs/alerts.md#causewayrestarts
+          runbook: docs/operating/alerts.md#causewayrestarts
 
       - alert: CausewayPeerAway
         expr: causeway_peer_away == 1
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't reach {{ $labels.peer }}"
           description: "Writes go on; those made here wait for it unless a third node can reach both."
-          runbook: docs/alerts.md#causewaypeeraway
+          runbook: docs/operating/alerts.md#causewaypeeraway
 
       - alert: CausewayPushesFail
         expr: >
@@ -82,7 +82,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} answers {{ $labels.instance }}, and pushes to it fail: {{ $labels.outcome }}"
-          runbook: docs/alerts.md#causewaypushesfail
+          runbook: docs/operating/alerts.md#causewaypushesfail
 
       - alert: CausewayOpsWait
         expr: causeway_peer_to_ship_oldest_seconds > 300 and deriv(causeway_peer_to_ship_ops[10m]) > 0
@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: "The backlog from {{ $labels.instance }} to {{ $labels.peer }} is growing"
           description: "The oldest op has waited for {{ humanizeDuration $value }}."
-          runbook: docs/alerts.md#causewayopswait
+          runbook: docs/operating/alerts.md#causewayopswait
 
       - alert: CausewayReplicationSlow
         expr: >
@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replication from {{ $labels.instance }} to {{ $labels.peer }} is slow: p99 is {{ humanizeDuration $value }}"
-          runbook: docs/alerts.md#causewayreplicationslow
+          runbook: docs/operating/alerts.md#causewayreplicationslow
 
       - alert: CausewayDeliveryBufferFills
         expr: >
@@ -111,7 +111,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} holds many ops that wait for dependencies: {{ humanizePercentage $value }} of its buffer"
-          runbook: docs/alerts.md#causewaydeliverybufferfills
+          runbook: docs/operating/alerts.md#causewaydeliverybufferfills
 
       - alert: CausewayOverloaded
         expr: >
@@ -121,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses requests: too much at once"
-          runbook: docs/alerts.md#causewayoverloaded
+          runbook: docs/operating/alerts.md#causewayoverloaded
 
       - alert: CausewayDiskLow
         expr: causeway_disk_free_bytes / causeway_disk_size_bytes < 0.1
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full: {{ humanizePercentage $value }} are free"
           description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
-          runbook: docs/alerts.md#causewaydisklow
+          runbook: docs/operating/alerts.md#causewaydisklow
 
       - alert: CausewayDiskFills
         expr: predict_linear(causeway_disk_free_bytes[6h], 24 * 3600) < 0
@@ -138,7 +138,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at this rate"
-          runbook: docs/alerts.md#causewaydiskfills
+          runbook: docs/operating/alerts.md#causewaydiskfills
 
       - alert: CausewayCertificateExpires
         expr: (causeway_tls_certificate_expires_timestamp_seconds > 0) - time() < 7 * 24 * 3600
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
           description: "Then clients and nodes that check it don't connect to it any more."
-          runbook: docs/alerts.md#causewaycertificateexpires
+          runbook: docs/operating/alerts.md#causewaycertificateexpires
 
       - alert: CausewayFileBad
         expr: >
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't use a file with secrets, tokens or certificates"
           description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
-          runbook: docs/alerts.md#causewayfilebad
+          runbook: docs/operating/alerts.md#causewayfilebad
 
       - alert: CausewayConflictsGrow
         expr: causeway_conflicts > 0 and delta(causeway_conflicts[30m]) > 0
@@ -164,7 +164,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "More and more keys have several values: {{ $value }}"
-          runbook: docs/alerts.md#causewayconflictsgrow
+          runbook: docs/operating/alerts.md#causewayconflictsgrow
 
       - alert: CausewayClockSkew
         expr: max_over_time(causeway_clock_ahead_seconds[5m]) > 1
@@ -172,7 +172,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clocks differ: an op is {{ humanizeDuration $value }} ahead of the clock of {{ $labels.instance }}"
-          runbook: docs/alerts.md#causewayclockskew
+          runbook: docs/operating/alerts.md#causewayclockskew
 
       - alert: CausewayClockOffset
         expr: abs(causeway_clock_offset_seconds) > 60
@@ -180,28 +180,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ humanizeDuration $value }} from the members' median"
-          runbook: docs/alerts.md#causewayclockoffset
+          runbook: docs/operating/alerts.md#causewayclockoffset
 
       - alert: CausewayRemovalStalled
         expr: causeway_horizon_lag_seconds > 3600
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} can't remove expired values"
-          runbook: docs/alerts.md#causewayremovalstalled
+          runbook: docs/operating/alerts.md#causewayremovalstalled
 
       - alert: CausewayDoublePops
         expr: increase(causeway_double_pops_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
-          runbook: docs/alerts.md#causewaydoublepops
+          runbook: docs/operating/alerts.md#causewaydoublepops
 
       - alert: CausewayLimitRefusals
         expr: increase(causeway_redis_limit_refusals_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "A limit of {{ $labels.instance }} refuses Redis commands: {{ $labels.setting }}"
-          runbook: docs/alerts.md#causewaylimitrefusals
+          runbook: docs/operating/alerts.md#causewaylimitrefusals
 
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
@@ -209,7 +209,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
           description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
-          runbook: docs/alerts.md#causewaypeersrefused
+          runbook: docs/operating/alerts.md#causewaypeersrefused
 
       - alert: CausewaySpansLost
         expr: sum by (instance, reason) (rate(causeway_spans_lost_total[5m])) > 0
@@ -217,4 +217,4 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "Traces of {{ $labels.instance }} have gaps: {{ $labels.reason }}"
-          runbook: docs/alerts.md#causewayspanslost
+          runbook: docs/operating/alerts.md#causewayspanslost

@@ -13,10 +13,10 @@ use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has};
 use crate::repo::readme::{GUIDE, README, lines_to_type, run_section};
 use crate::support::{setting, until};
 
-const FAILOVER: &str = include_str!("../../../../docs/failover.md");
-const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
-const REDIS: &str = include_str!("../../../../docs/redis.md");
-const SECURITY: &str = include_str!("../../../../docs/security.md");
+const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
+const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md");
+const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
+const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
 
 /// A fresh clone of the repository.
 struct Clone {
@@ -105,7 +105,7 @@ fn stopped_and_started(clone: &Clone) {
     }
 }
 
-/// A change of the image reaches one node, as docs/operations.md upgrades them, and then all.
+/// A change of the image reaches one node, as docs/operating/operations.md upgrades them, and then all.
 fn built_anew(clone: &Clone, image: &str) {
     clone.adds("Dockerfile", "LABEL edited=yes");
     ["docker compose build", "docker compose up -d node0"].iter().for_each(|line| clone.types(line));
@@ -117,7 +117,7 @@ fn built_anew(clone: &Clone, image: &str) {
     has_its_data();
 }
 
-/// Replaces the secret as docs/security.md says, without a restart.
+/// Replaces the secret as docs/operating/security.md says, without a restart.
 async fn with_another_secret(clone: &Clone) {
     let before = containers();
     lines_to_type(SECURITY, "### With Compose").for_each(|line| clone.types(line));
@@ -140,7 +140,7 @@ async fn with_another_secret(clone: &Clone) {
     assert_eq!(containers(), before);
 }
 
-/// A node that has lost its disk gets all data from the others, with the commands of docs/operations.md.
+/// A node that has lost its disk gets all data from the others, with the commands of docs/operating/operations.md.
 async fn with_a_new_disk(clone: &Clone) {
     lines_to_type(OPERATIONS, "## Replacing a dead node").for_each(|line| clone.types(line));
     until_healthy();

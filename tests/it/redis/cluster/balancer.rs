@@ -1,4 +1,4 @@
-//! Runs the HAProxy recipe of docs/redis.md in front of three nodes.
+//! Runs the HAProxy recipe of docs/redis/overview.md in front of three nodes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::redis::client::Client;
 use crate::redis::{RedisNode, cluster};
 use crate::support::{free_ports, tokens, until};
 
-const PAGE: &str = include_str!("../../../../docs/redis.md");
+const PAGE: &str = include_str!("../../../../docs/redis/overview.md");
 
 /// Killed on drop.
 struct Haproxy {

@@ -102,7 +102,7 @@ async fn expired_peer_certificate_is_refused_until_replaced() {
     spread(&world.cluster, 1).await;
 }
 
-/// Certificates, and then their authority, are replaced under load in the order that docs/security.md gives.
+/// Certificates, and then their authority, are replaced under load in the order that docs/operating/security.md gives.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn certificate_and_authority_rotation_fails_no_request() {
