@@ -45,7 +45,7 @@ def apps_python() -> str:
 
 def documented(page: str, heading: str, *ports: int) -> str:
     """Returns the first code block below a heading, with these ports in the place of 6390, 6391 and so on."""
-    section = (ROOT / "docs" / page).read_text().split(f"# {heading}\n")[1]
+    section = (ROOT / "docs/redis" / page).read_text().split(f"# {heading}\n")[1]
     block = section.split("```")[1].partition("\n")[2]
     assert "6390" in block
     return re.sub(r"\b639(\d)\b", lambda port: str(ports[int(port[1])]), block)
@@ -118,7 +118,7 @@ def needing(command: str, node: Node) -> Iterator[int]:
 
 def installed(node: Node, heading: str, name: str, port: int = 0) -> AbstractContextManager[Path]:
     """Installs a file of apps/ for a node, with the code block below a heading of docs/redis/programs.md."""
-    return installed_with(documented("redis-programs.md", heading, node.redis_port), name, port)
+    return installed_with(documented("programs.md", heading, node.redis_port), name, port)
 
 
 @contextmanager

@@ -113,7 +113,7 @@ def test_the_statistics_have_numbers(node: Node, tool: str) -> None:
 
 
 def test_the_documented_commands(node: Node) -> None:
-    lines = documented("redis.md", "Tools", node.redis_port).splitlines()
+    lines = documented("overview.md", "Tools", node.redis_port).splitlines()
     benchmark, scan, sizes = (output_of(*shlex.split(line)).decode() for line in lines)
     measured = re.findall(r"(\w+)(?: \([\w ]+\))?: \S+ requests per second", benchmark)
     assert " ".join(measured) == (
