@@ -26,27 +26,37 @@ pub struct DiskReserveReached {
     pub min_free: u64,
 }
 
-/// What takes space. Each may use a quarter of the reserve more than the one before, so none locks out the next.
+/// What takes space. Each may use more of the reserve than the one before, so none locks out the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spender {
     ClientWrite,
     /// A peer's deletes can't pass its earlier writes, and a node removes expired values only if it has these.
     PeerWrite,
+    /// A client's new expiry. It may free space later, but session stores renew with every page.
+    Touch,
     /// The state of a peer lacks what was deleted there, so it may fit where the ops don't.
     PeerState,
-    /// A delete from a client or a peer, or the removal of expired values.
+    /// A delete from a client or a peer, or the removal of expired values. Also a peer's new expiry, which must not
+    /// hold up the deletes after it.
     Delete,
 }
 
 impl Spender {
     pub(super) fn of_write(write: &Write) -> Self {
-        if write.only_removes() { Self::Delete } else { Self::ClientWrite }
+        if write.only_removes() {
+            Self::Delete
+        } else if write.only_removes_or_touches() {
+            Self::Touch
+        } else {
+            Self::ClientWrite
+        }
     }
 
     fn must_leave(self, reserve: u64) -> u64 {
         match self {
             Self::ClientWrite => reserve,
             Self::PeerWrite => reserve - reserve / 4,
+            Self::Touch => reserve / 2 + reserve / 8,
             Self::PeerState => reserve / 2,
             Self::Delete => (reserve / 4).min(MAX_LAST_PART_BYTES),
         }
@@ -155,7 +165,7 @@ impl DiskReserve {
 mod tests {
     use std::sync::Arc;
 
-    use super::Spender::{ClientWrite, Delete, PeerState, PeerWrite};
+    use super::Spender::{ClientWrite, Delete, PeerState, PeerWrite, Touch};
     use super::*;
 
     /// A reserve of 100 bytes, the disk's answer, and how often the disk was asked.
@@ -184,8 +194,10 @@ mod tests {
     #[test]
     fn each_spender_leaves_room_for_the_next() {
         let (reserve, ..) = reserve(125);
-        for (spender, min_free) in [(ClientWrite, 100), (PeerWrite, 75), (PeerState, 50), (Delete, 25)] {
-            assert_eq!(reserve.take_at(1, 25, spender), Ok(()));
+        let parts =
+            [(ClientWrite, 25, 100), (PeerWrite, 25, 75), (Touch, 13, 62), (PeerState, 12, 50), (Delete, 25, 25)];
+        for (spender, bytes, min_free) in parts {
+            assert_eq!(reserve.take_at(1, bytes, spender), Ok(()));
             assert_eq!(reserve.take_at(1, 1, spender), Err(DiskReserveReached { free: min_free, min_free }));
         }
     }

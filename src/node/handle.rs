@@ -157,8 +157,8 @@ impl NodeHandle {
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
-            let only_removes = push.ops.iter().all(|op| op.only_removes());
-            self.take_disk_space(bytes, if only_removes { Spender::Delete } else { Spender::PeerWrite })?;
+            let adds_nothing = push.ops.iter().all(|op| op.only_removes_or_touches());
+            self.take_disk_space(bytes, if adds_nothing { Spender::Delete } else { Spender::PeerWrite })?;
         }
         let (reply, outcome) = ReplySender::here();
         let waiting = AdmittedRequest { reply, permit, under_way: None };

@@ -173,6 +173,10 @@ impl Write {
     pub fn only_removes(&self) -> bool {
         self.messages.is_empty() && self.entries.iter().all(|(_, change)| change.only_removes())
     }
+
+    pub fn only_removes_or_touches(&self) -> bool {
+        self.messages.is_empty() && self.entries.iter().all(|(_, change)| change.only_removes() || change.is_touch())
+    }
 }
 
 /// Identifies a write, so that a repeated request gets the answer of the first.

@@ -70,14 +70,17 @@ impl Op {
         self.entries.iter().map(Entry::min_protocol).fold(of_messages, MinProtocol::max)
     }
 
-    /// Whether the op only deletes keys or elements. A delete of elements also writes the head of their collection.
-    pub fn only_removes(&self) -> bool {
+    /// Whether the op only deletes keys or elements, or changes expiries.
+    pub fn only_removes_or_touches(&self) -> bool {
+        // A delete of elements also writes the head of their collection.
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
                 && entry.changes_elements()
                 && entry.elements.iter().all(ElementEntry::is_removal)
         };
-        self.publication.is_none() && self.entries.iter().all(|entry| entry.is_delete() || removes_elements(entry))
+        let touches = |entry: &Entry| entry.value.as_ref().is_none_or(Value::is_renewal);
+        self.publication.is_none()
+            && self.entries.iter().all(|entry| entry.is_delete() || touches(entry) || removes_elements(entry))
     }
 
     /// Returns the ops that must be there before this one: its origin's previous op, its parents and its dependencies.

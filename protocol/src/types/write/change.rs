@@ -83,6 +83,14 @@ impl Change {
         }
     }
 
+    /// Whether the change only gives a key another expiry.
+    pub fn is_touch(&self) -> bool {
+        match self {
+            Self::Caused(_, change) => change.is_touch(),
+            change => matches!(change, Self::Touch(_)),
+        }
+    }
+
     /// Separates a change from its cause.
     pub(crate) fn without_cause(self) -> (Self, Option<KeyCause>) {
         if let Self::Caused(cause, change) = self { (*change, Some(cause)) } else { (self, None) }
