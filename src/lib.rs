@@ -18,4 +18,4 @@ pub mod storage;
 pub mod text;
 mod usage;
 
-pub use causeway_protocol::{causality, format, replica, types};
+pub use causeway_protocol::{causality, format, replica, roles, types};

@@ -249,8 +249,9 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
     };
     let running = node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
-    if let Some((host, port)) = config.redis_advertise.clone() {
-        running.handle.advertise(node::ClientAddress { host, port });
+    let address = |(host, port)| node::ClientAddress { host, port };
+    if let Some(redis) = config.redis_advertise.clone() {
+        running.handle.advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
     Ok(running)
 }
@@ -293,6 +294,7 @@ fn banner(config: &Config) {
         cluster = config.cluster,
         listen = %config.listen,
         redis_listen = config.redis_listen.map(tracing::field::display),
+        sentinel_listen = config.sentinel_listen.map(tracing::field::display),
         peer_listen = %config.peer_listen,
         peers = peers.join(","),
         data_dir = %absolute(&config.data_dir).display(),

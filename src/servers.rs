@@ -29,6 +29,7 @@ use super::{REQUESTS_GRACE, REVISION, StartError};
 pub(super) struct Listeners {
     clients: TcpListener,
     redis: Option<TcpListener>,
+    sentinel: Option<TcpListener>,
     /// Only if peers have an address of their own.
     peers: Option<(TcpListener, Option<LocalFilter>)>,
 }
@@ -51,7 +52,11 @@ pub(super) async fn bind(config: &Config) -> Result<Listeners, StartError> {
         Some(address) => Some(bind_with_keepalive(address).await?),
         None => None,
     };
-    Ok(Listeners { clients, redis, peers })
+    let sentinel = match config.sentinel_listen {
+        Some(address) => Some(bind_with_keepalive(address).await?),
+        None => None,
+    };
+    Ok(Listeners { clients, redis, sentinel, peers })
 }
 
 async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
@@ -93,7 +98,7 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
     let mut clients = http::router(node.clone(), api).merge(console::router());
     let peers = replication::router(node.clone(), endpoint);
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
-        + redis.as_ref().map_or(0, |_| config.redis_max_connections);
+        + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);
     let mut options = |whose: &'static str, tls, max_connections| {
         let metrics = listen::ListenerMetrics::register(registry, whose);
@@ -116,7 +121,15 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
         }
     }
     if let Some((listener, redis)) = redis {
-        let options = options("redis", tls.clients(), max_connections(config.redis_max_connections, all_wanted));
+        let connections = max_connections(config.redis_max_connections, all_wanted);
+        if let Some((listener, address)) = listeners.sentinel.zip(config.sentinel_listen) {
+            let options = options("sentinel", tls.clients(), connections);
+            let sentinel = RedisOptions { port: address.port(), only_sentinel: true, ..redis.clone() };
+            let server = RedisServer::new(node.clone(), sentinel, &options);
+            tokio::spawn(server.clone().keep_announcing());
+            servers.push(tokio::spawn(listen::serve_protocol(listener, server, options, shutdown())));
+        }
+        let options = options("redis", tls.clients(), connections);
         node.set_event_flags(config.event_flags, |_| true);
         tokio::spawn(node.clone().keep_announcing_expired());
         let server = RedisServer::new(node.clone(), redis, &options);
@@ -177,6 +190,7 @@ fn connection_limit(whose: &'static str, connections: listen::ListenerMetrics) -
     let what = match whose {
         "peers" => "connections of peers are open",
         "redis" => "connections of the Redis protocol are open",
+        "sentinel" => "connections of the Sentinel port are open",
         _ => "connections are open",
     };
     LimitWatch { what, refused: Box::new(move || connections.refused_connections()) }
@@ -213,8 +227,9 @@ fn redis_options(
         answers,
         pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
+        only_sentinel: false,
         clients: api.clients.clone(),
         sampler: api.sampler.clone(),
-        metrics: RedisMetrics::register(registry, api.metrics.shared().clone()),
+        metrics: RedisMetrics::register(registry, api.metrics.shared().clone()).into(),
     }
 }

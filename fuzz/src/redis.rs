@@ -65,10 +65,19 @@ pub fn server(node: NodeHandle, limits: RedisLimits) -> RedisServer {
 
 pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, answers: Arc<Budget>) -> RedisServer {
     let registry = Registry::new();
-    let metrics = RedisMetrics::register(&registry, RequestMetrics::register(&registry));
+    let metrics = RedisMetrics::register(&registry, RequestMetrics::register(&registry)).into();
     let clients = Default::default();
-    let options =
-        RedisOptions { limits, bodies, answers, pubsub_bytes: 1 << 20, port: 0, clients, sampler: None, metrics };
+    let options = RedisOptions {
+        limits,
+        bodies,
+        answers,
+        pubsub_bytes: 1 << 20,
+        port: 0,
+        only_sentinel: false,
+        clients,
+        sampler: None,
+        metrics,
+    };
     RedisServer::new(node, options, &ListenOptions::default())
 }
 

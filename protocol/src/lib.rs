@@ -6,4 +6,5 @@
 pub mod causality;
 pub mod format;
 pub mod replica;
+pub mod roles;
 pub mod types;

@@ -66,6 +66,8 @@ pub const SETTINGS: &[Setting] = &[
         None,
         "HOST:PORT by which clients reach the Redis port; turns on the Sentinel name primary",
     ),
+    setting("sentinel_listen", None, "Address and port for a Redis Sentinel without data commands [default: none]"),
+    setting("sentinel_advertise", None, "HOST:PORT by which clients reach it [default: the Redis host, with its port]"),
     setting(
         "redis_notify_keyspace_events",
         None,
@@ -247,11 +249,14 @@ impl MergedValues {
         }
     }
 
-    /// Parses a required number.
+    /// Parses a required number. A number of bytes may have a unit.
     pub(super) fn number(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
-        let expected = format!("a whole number from {} to {}, without leading zeros", range.start(), range.end());
+        let is_size = key.contains("_bytes");
+        let form = if is_size { "in bytes or with a unit, such as 256Mi or 1GB" } else { "without leading zeros" };
+        let expected = format!("a whole number from {} to {}, {form}", range.start(), range.end());
         let text = as_text(self.required(key, &expected)?);
-        let number = text.and_then(|text| parse::number(&text)).filter(|number| range.contains(number));
+        let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
+        let number = number.filter(|number| range.contains(number));
         number.or_else(|| self.invalid(key, &expected))
     }
 

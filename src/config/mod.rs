@@ -50,6 +50,10 @@ pub struct Config {
     pub redis_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach it.
     pub redis_advertise: Option<(String, u16)>,
+    /// The address of the port that is only a Sentinel, if there is one.
+    pub sentinel_listen: Option<SocketAddr>,
+    /// The host and the port by which clients reach it.
+    pub sentinel_advertise: Option<(String, u16)>,
     /// The keyspace notifications at the start.
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
@@ -184,6 +188,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let cluster = values.text("cluster", parse::cluster);
     let listen = take_listen(values);
     let (redis_listen, redis_advertise) = take_redis_addresses(values);
+    let (sentinel_listen, sentinel_advertise) = take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
     let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
@@ -194,7 +199,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let tls = tls::take(values);
     let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
-        protection.check(values, listen, redis_listen, peer_listen.as_ref(), tls);
+        protection.check(values, listen, redis_listen, sentinel_listen, peer_listen.as_ref(), tls);
     }
     let peers = peers::take(values, node, own_port, tls.as_ref());
     let removed = peers::take_removed(values, node, peers.as_deref());
@@ -214,6 +219,8 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
+        sentinel_listen,
+        sentinel_advertise,
         event_flags: values
             .optional_text("redis_notify_keyspace_events", parse::event_flags)
             .flatten()
@@ -267,6 +274,23 @@ fn take_redis_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Optio
         }
         (listen, advertise) => (listen.flatten(), advertise),
     }
+}
+
+/// `redis` is the advertised address of the Redis port, which the Sentinel port tells its clients.
+fn take_sentinel_addresses(
+    values: &mut MergedValues,
+    redis: Option<&(String, u16)>,
+) -> Option<(SocketAddr, (String, u16))> {
+    let advertise = values.optional_text("sentinel_advertise", parse::client_address).flatten();
+    let Some(listen) = values.optional_text("sentinel_listen", parse::address)? else {
+        let warning = "CAUSEWAY_SENTINEL_ADVERTISE has no effect without CAUSEWAY_SENTINEL_LISTEN";
+        values.warnings.extend(advertise.map(|_| warning.to_owned()));
+        return None;
+    };
+    let Some((host, _)) = redis else {
+        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE beside it");
+    };
+    Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
 
 fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {

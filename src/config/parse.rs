@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use bytesize::ByteSize;
 use ipnet::IpNet;
 
 use super::PeerListen;
@@ -16,6 +17,12 @@ const MAX_CLUSTER_BYTES: usize = 64;
 /// Parses digits without leading zeros: a user who writes `007` may not mean 7.
 pub(super) fn number<T: FromStr + ToString>(text: &str) -> Option<T> {
     text.parse().ok().filter(|number: &T| number.to_string() == text)
+}
+
+/// Parses a number of bytes. `Mi` and `MiB` are powers of 1,024, `M` and `MB` of 1,000.
+pub(super) fn size(text: &str) -> Option<u64> {
+    let has_unit = text.ends_with(|last: char| last.is_ascii_alphabetic());
+    if has_unit { text.parse().ok().map(|ByteSize(bytes)| bytes) } else { number(text) }
 }
 
 type ParseResult<T> = Result<T, String>;

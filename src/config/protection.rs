@@ -60,6 +60,7 @@ impl Protection {
         values: &mut MergedValues,
         listen: Option<SocketAddr>,
         redis: Option<SocketAddr>,
+        sentinel: Option<SocketAddr>,
         peers: Option<&PeerListen>,
         tls: &TlsSettings,
     ) {
@@ -75,9 +76,12 @@ impl Protection {
         let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);
         let clients = listen.filter(|listen| !clients_allowed && !is_local(*listen)).map(|listen| listen.to_string());
         let redis_allowed = is_protected || self.tokens.is_some();
-        let redis = redis.filter(|listen| !redis_allowed && !is_local(*listen)).map(|listen| listen.to_string());
+        let [redis, sentinel] = [redis, sentinel]
+            .map(|port| port.filter(|listen| !redis_allowed && !is_local(*listen)).map(|listen| listen.to_string()));
         let peers = peers.filter(|listen| !is_protected && !are_local(listen)).map(PeerListen::to_string);
-        for (key, address) in [("listen", clients), ("redis_listen", redis), ("peer_listen", peers)] {
+        for (key, address) in
+            [("listen", clients), ("redis_listen", redis), ("sentinel_listen", sentinel), ("peer_listen", peers)]
+        {
             let Some(address) = address else { continue };
             if self.insecure {
                 let warning = "anybody who can connect can read and write all keys, and can act as a peer";

@@ -2,6 +2,7 @@
 
 mod protection;
 mod redis;
+mod sizes;
 mod tls;
 
 use std::ffi::OsString;

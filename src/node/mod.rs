@@ -44,6 +44,7 @@ mod waiting;
 mod writers;
 
 pub use crate::format::role::{ClientAddress, SentinelDemand};
+pub use crate::roles::{Directory, ListedPeer};
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use catch_up::CatchUp;
 pub use disk_reserve::DiskReserveReached;
@@ -55,7 +56,6 @@ pub use messages::MessageSink;
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
-pub use roles::{Directory, Primary};
 pub use service::ServiceState;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};

@@ -1,53 +1,19 @@
 //! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
 //! A node with a [`ClientAddress`] asks each peer for its [`RoleReport`] several times a second; `replication` makes the
-//! calls. [`choice`] has the rule. Its result is the [`Directory`], from which the Redis port answers. Nothing is
-//! stored, and no write depends on it.
-
-mod choice;
-#[cfg(test)]
-mod tests;
+//! calls. [`crate::roles`] has the rule. Its result is the [`Directory`], from which the Redis port answers. Nothing
+//! is stored, and no write depends on it.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::choice::{RoleChoice, claims};
 use super::{NodeHandle, ServiceState};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
-
-/// What a node tells Sentinel clients.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Directory {
-    /// This node's configured address.
-    pub own: Option<ClientAddress>,
-    pub is_serving: bool,
-    /// The peer that stands for `nearest` while this node does not serve.
-    pub substitute: Option<ClientAddress>,
-    /// The last known primary.
-    pub primary: Option<Primary>,
-    /// The addresses of the peers that answer, in the configured order.
-    pub peers: Vec<ClientAddress>,
-    /// Counts the moments at which this node's clients must ask a Sentinel again.
-    pub dismissals: u64,
-}
-
-impl Directory {
-    fn shares_address(&self) -> bool {
-        self.own.as_ref().is_some_and(|own| self.peers.contains(own))
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Primary {
-    pub address: ClientAddress,
-    pub term: u64,
-    /// Whether it has lost the role, and no other node has taken it yet.
-    pub is_down: bool,
-}
+use crate::roles::{Directory, Fitness, RoleChoice};
 
 pub(super) struct Roles {
     choice: Mutex<RoleChoice>,
@@ -61,9 +27,9 @@ impl Roles {
 }
 
 impl NodeHandle {
-    /// Sets the address by which clients reach this node. The node then takes part in the choice of the primary.
-    pub fn advertise(&self, address: ClientAddress) {
-        self.choose_roles(|choice| choice.own.address = Some(address));
+    /// Sets the addresses by which clients reach this node. The node then takes part in the choice of the primary.
+    pub fn advertise(&self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
+        self.choose_roles(|choice| choice.advertise(redis, sentinel));
     }
 
     /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
@@ -78,7 +44,7 @@ impl NodeHandle {
 
     /// Returns the directory for a client that asks for these names.
     pub fn directory(&self, demand: SentinelDemand) -> Directory {
-        self.choose_roles(|choice| choice.own.demand = choice.own.demand.max(demand));
+        self.choose_roles(|choice| choice.note_demand(demand));
         self.shared.roles.directory.borrow().clone()
     }
 
@@ -88,28 +54,41 @@ impl NodeHandle {
     }
 
     pub fn is_primary(&self) -> bool {
-        claims(&self.role_report())
+        self.role_report().claims()
+    }
+
+    fn fitness(&self) -> Fitness {
+        match self.service_state() {
+            ServiceState::Serving => Fitness::Serving,
+            ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
+            ServiceState::ReadOnly | ServiceState::Draining | ServiceState::CatchingUp => Fitness::Unfit,
+        }
     }
 
     /// Applies the rule after `change`, publishes the directory, and returns this node's report.
     pub(super) fn choose_roles(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
         let mut choice = self.shared.roles.choice.lock();
         change(&mut choice);
-        let (before, now) = (choice.own.primary, MonoMs(self.shared.epoch.elapsed().as_millis() as u64));
-        choice.decide(now, self.service_state() == ServiceState::Serving);
-        if let Some(primary) = choice.own.primary.filter(|primary| Some(*primary) != before) {
-            tracing::info!(term = choice.own.term, "node {primary} is the primary for Sentinel clients");
+        let before = choice.report().primary;
+        choice.decide(MonoMs(self.shared.epoch.elapsed().as_millis() as u64), self.fitness());
+        let (report, directory) = (choice.report(), choice.directory());
+        if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
+            tracing::info!(term = report.term, "node {primary} is the primary for Sentinel clients");
         }
         self.shared.roles.directory.send_if_modified(|published| {
-            let is_new = *published != choice.directory;
-            if choice.directory.shares_address() && !published.shares_address() {
+            let is_new = *published != *directory;
+            if shares_address(directory) && !shares_address(published) {
                 tracing::warn!(
                     "a peer has the same CAUSEWAY_REDIS_ADVERTISE, so clients get the wrong node: give each its own"
                 );
             }
-            published.clone_from(&choice.directory);
+            published.clone_from(directory);
             is_new
         });
-        choice.own.clone()
+        report.clone()
     }
+}
+
+fn shares_address(directory: &Directory) -> bool {
+    directory.peers.iter().any(|peer| directory.own.as_ref() == Some(&peer.redis))
 }

@@ -36,6 +36,8 @@ pub(super) struct ClientSession {
     pub(super) last_write: Option<Dot>,
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
+    /// Whether the client has subscribed to a channel of Sentinel.
+    pub(super) hears_sentinel: bool,
     pub(super) unfinished: Option<Unfinished>,
     pub(super) reply_mode: ReplyMode,
     /// Whether the client has killed its own connection.

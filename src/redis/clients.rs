@@ -116,12 +116,12 @@ impl ClientRegistry {
         client.task.wake();
     }
 
-    /// Closes the connections, and returns their number. Mere subscribers stay, because messages reach every node.
+    /// Closes the connections, and returns their number. Those stay that only listen to this node as a Sentinel.
     pub(super) fn dismiss(&self) -> usize {
         let mut clients = self.all();
         clients.retain(|client| {
             let session = &client.activity().session;
-            !session.is_subscribed() || session.last_write.is_some()
+            !(session.hears_sentinel && session.is_subscribed()) || session.last_write.is_some()
         });
         clients.iter().for_each(|client| client.dismissal.notify_one());
         clients.len()

@@ -14,7 +14,7 @@ use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, Unfinished};
 use super::clients::{ClientEntry, Unblocking};
-use super::commands::{BlockedPop, Flag, wait_for_peers};
+use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
 use super::error::{CommandError, coded, error};
 use super::executor::{Executor, Outcome, Submission};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory};
@@ -64,7 +64,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             server,
             client,
             socket: Socket::new(server, client, stream),
-            pipeline: Pipeline::new(server.options.limits.request_bytes),
+            pipeline: Pipeline::new(server.options.limits.request_bytes, server.options.only_sentinel),
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
             subscriber: None,
@@ -213,6 +213,10 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                     Err(Unblocking::Timeout) => Ok(Wakeup::Turn),
                     Err(Unblocking::Error) => Ok(Wakeup::Failure(UNBLOCKED)),
                 }
+            }
+            Step::Command(command) if command.spec.has(Flag::WaitsForPrimary) => {
+                self.socket.beside(Box::pin(wait_for_primary(&self.server.node, command.raw.words()))).await?;
+                Ok(Wakeup::Turn)
             }
             _ => Ok(Wakeup::Turn),
         }

@@ -5,7 +5,7 @@
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
 //! transaction of the node, and becomes one op. The [`executor`] chooses its thread and its [`turn`].
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`].
-//! The port also answers as a Redis Sentinel ([`sentinel`]).
+//! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable.
@@ -69,7 +69,7 @@ use crate::security::auth::ClientAccess;
 pub use limits::RedisLimits;
 pub use telemetry::RedisMetrics;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RedisOptions {
     pub limits: RedisLimits,
     /// For all commands in memory.
@@ -80,10 +80,12 @@ pub struct RedisOptions {
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
+    /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
+    pub only_sentinel: bool,
     pub clients: ClientAccess,
     /// Decides which batches get a span. Without it, none does.
     pub sampler: Option<Sampler>,
-    pub metrics: RedisMetrics,
+    pub metrics: Arc<RedisMetrics>,
 }
 
 /// Serves the Redis protocol on the connections of a listener. Cheap to clone.
@@ -109,6 +111,11 @@ struct ServerState {
 }
 
 impl ServerState {
+    /// Returns the mode for `INFO` and `HELLO`.
+    fn mode(&self) -> &'static str {
+        if self.options.only_sentinel { "sentinel" } else { "standalone" }
+    }
+
     /// Counts memory that a connection keeps between commands. `purpose` completes the refusal.
     fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
         let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
@@ -126,7 +133,9 @@ impl RedisServer {
     /// `listener` has the options with which the server will be served.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
         let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
-        node.set_message_sink(broker.clone());
+        if !options.only_sentinel {
+            node.set_message_sink(broker.clone());
+        }
         Self(Arc::new(ServerState {
             node,
             waitlists: Waitlists::new(&options),

@@ -5,6 +5,7 @@ use super::commands::{self, CommandSpec, Flag};
 use super::error::{CommandError, Result, coded, error, over_limit, within};
 use super::framing::{Parser, RawCommand, Request, SizeLimit};
 use super::memory::ALLOWANCE_BYTES;
+use super::sentinel;
 use super::socket::ByteQueue;
 
 /// The limits of the steps that are parsed ahead.
@@ -15,6 +16,7 @@ const MAX_STEP_BYTES: usize = 256 << 10;
 const MIN_QUEUED_BYTES: usize = 80;
 
 const ONLY_LISTENS: &str = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+const ONLY_SENTINEL: &str = "this port is only a Sentinel; the keys are at the port of CAUSEWAY_REDIS_LISTEN";
 const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded because of previous errors.");
 
 /// A known command with a valid number of arguments.
@@ -71,6 +73,7 @@ pub(super) struct Pipeline {
     parser: Parser,
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
+    only_sentinel: bool,
     last_command: Option<&'static str>,
     /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
     pub(super) only_listens: bool,
@@ -79,8 +82,8 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(request_bytes: usize) -> Self {
-        Self { request_bytes, ..Self::default() }
+    pub(super) fn new(request_bytes: usize, only_sentinel: bool) -> Self {
+        Self { request_bytes, only_sentinel, ..Self::default() }
     }
 
     /// Returns the memory of the commands that are not steps yet.
@@ -143,12 +146,15 @@ impl Pipeline {
 
     /// Drops what is unfinished, and returns the connection's last step.
     pub(super) fn end(&mut self, error: CommandError) -> Step {
-        *self = Self { has_ended: true, ..Self::new(self.request_bytes) };
+        *self = Self { has_ended: true, ..Self::new(self.request_bytes, self.only_sentinel) };
         Step::Fail(error)
     }
 
     fn step(&mut self, raw: RawCommand, is_authenticated: bool) -> Step {
         let spec = match commands::look_up(raw.words()) {
+            Ok(spec) if self.only_sentinel && !sentinel::has_command(spec.name) => {
+                return self.fail(format!("unknown command '{}': {ONLY_SENTINEL}", spec.name).into());
+            }
             Ok(spec) => spec,
             // Any web page can make a browser send a request to this port, with commands in its body.
             Err(_) if is_named(&raw, "post") || is_named(&raw, "host:") => {

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | redis-py | `masters` | a closed connection, or `READONLY` |
 //! | ioredis | `get-master-addr-by-name`, `sentinels` | a closed connection; `+switch-master` if it is told to listen |
-//! | Predis | `get-master-addr-by-name`, `slaves` | a closed connection |
+//! | Predis, Lettuce | `get-master-addr-by-name` | a closed connection |
 //! | go-redis, Jedis | `get-master-addr-by-name` | `+switch-master`; go-redis also asks for each new connection |
 //! | node-redis | `master`, `replicas`, `sentinels` | `+sdown` or `+slave`: its pattern `switch-master` matches no channel |
 
@@ -20,20 +20,33 @@ use crate::types::Message;
 /// How soon a change of the node's own state is noticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The channels on which libraries listen to a Sentinel. Any token may subscribe to them. No client may publish there,
-/// because it could send other clients to any address.
-const CHANNELS: [&str; 10] = [
-    "+switch-master",
-    "switch-master",
-    "+slave",
-    "+sentinel",
-    "+sdown",
-    "-sdown",
-    "+odown",
-    "-odown",
-    "+slave-reconf-done",
-    "+replica-reconf-done",
+/// The channels of a Sentinel: those in Redis' documentation, and others to which libraries listen. Any token may
+/// subscribe to them. No client may publish there, because it could send other clients to any address.
+#[rustfmt::skip]
+const CHANNELS: &[&str] = &[
+    "+switch-master", "switch-master", "+reset-master", "+reboot", "+monitor", "-monitor",
+    "+sdown", "-sdown", "+odown", "-odown", "+tilt", "-tilt",
+    "+sentinel", "-dup-sentinel", "+sentinel-address-switch", "+sentinel-address-update",
+    "+slave", "+convert-to-slave", "+role-change", "-role-change", "+fix-slave-config", "fix-slave-config",
+    "+new-epoch", "+try-failover", "+vote-for-leader", "+elected-leader", "+config-update-from",
+    "+selected-slave", "selected-slave", "+promoted-slave", "no-good-slave", "+no-good-slave",
+    "+failover-detected", "+failover-state-select-slave", "+failover-state-wait-promotion",
+    "+failover-state-send-slaveof-noone", "failover-state-send-slaveof-noone", "+failover-state-reconf-slaves",
+    "+slave-reconf-sent", "+slave-reconf-inprog", "+slave-reconf-done", "+replica-reconf-done",
+    "-failover-abort-no-good-slave", "-failover-abort-not-elected", "-failover-abort-slave-timeout",
+    "+failover-end", "failover-end", "+failover-end-for-timeout", "failover-end-for-timeout",
 ];
+
+/// The commands of a port that is only a Sentinel.
+#[rustfmt::skip]
+const COMMANDS: &[&str] = &[
+    "auth", "client", "command", "hello", "info", "ping", "quit", "role", "sentinel",
+    "subscribe", "unsubscribe", "psubscribe", "punsubscribe",
+];
+
+pub(super) fn has_command(name: &str) -> bool {
+    COMMANDS.contains(&name)
+}
 
 pub(super) fn is_channel(name: &[u8]) -> bool {
     CHANNELS.iter().any(|channel| channel.as_bytes() == name)
@@ -79,7 +92,7 @@ impl MasterName {
         match self {
             Self::Nearest => {
                 let address = directory.substitute.clone().or_else(|| directory.own.clone())?;
-                Some(Master { address, is_down: !directory.is_serving && directory.substitute.is_none(), epoch: 0 })
+                Some(Master { address, is_down: !directory.is_available && directory.substitute.is_none(), epoch: 0 })
             }
             Self::Primary => {
                 let primary = directory.primary.clone()?;
@@ -104,7 +117,12 @@ pub(super) async fn keep_announcing(server: Arc<ServerState>) {
                 server.broker.deliver(&events(name.text(), &old, &new));
             }
         }
-        if now.dismissals != before.dismissals {
+        if now.reminders != before.reminders
+            && let Some(primary) = MasterName::Primary.master(&now)
+        {
+            server.broker.deliver(&[switch(MasterName::Primary.text(), &primary, &primary)]);
+        }
+        if now.dismissals != before.dismissals && !server.options.only_sentinel {
             let connections = server.clients.dismiss();
             tracing::info!(connections, "closing Redis connections, so that Sentinel clients ask for their node again");
         }
@@ -114,19 +132,27 @@ pub(super) async fn keep_announcing(server: Arc<ServerState>) {
 
 /// Returns the messages that Redis Sentinel publishes for such a change.
 fn events(name: &str, old: &Master, new: &Master) -> Vec<Message> {
-    let [from, to] = [old, new].map(|master| format!("{} {}", master.address.host, master.address.port));
+    let [from, to] = [old, new].map(words);
     let mut events = Vec::new();
     if from != to {
-        events.push(("+switch-master", format!("{name} {from} {to}")));
-        events.push(("+slave", format!("slave {}:{} {from} @ {name} {to}", old.address.host, old.address.port)));
+        events.push(switch(name, old, new));
+        let ClientAddress { host, port } = &old.address;
+        events.push(event("+slave", &format!("slave {host}:{port} {from} @ {name} {to}")));
     }
     if new.is_down != (old.is_down && from == to) {
-        events.push((if new.is_down { "+sdown" } else { "-sdown" }, format!("master {name} {to}")));
+        events.push(event(if new.is_down { "+sdown" } else { "-sdown" }, &format!("master {name} {to}")));
     }
-    let message = |(channel, payload): (&str, String)| Message {
-        channel: channel.as_bytes().into(),
-        payload: payload.as_bytes().into(),
-        is_sharded: false,
-    };
-    events.into_iter().map(message).collect()
+    events
+}
+
+fn switch(name: &str, old: &Master, new: &Master) -> Message {
+    event("+switch-master", &format!("{name} {} {}", words(old), words(new)))
+}
+
+fn words(master: &Master) -> String {
+    format!("{} {}", master.address.host, master.address.port)
+}
+
+fn event(channel: &str, payload: &str) -> Message {
+    Message { channel: channel.as_bytes().into(), payload: payload.as_bytes().into(), is_sharded: false }
 }

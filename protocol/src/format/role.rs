@@ -26,14 +26,41 @@ pub struct RoleReport {
     /// The number of its claim, or else the highest number that it has seen.
     #[n(4)]
     pub term: u64,
-    /// How many peers name this node as the primary.
+    /// How many peers name this node as the primary. Only peers of release 0.3.0 read it.
     #[n(5)]
     pub followers: u32,
     #[n(6)]
     pub demand: SentinelDemand,
+    /// The peers that answer it. Release 0.3.0 has neither this field nor the following ones.
+    #[n(7)]
+    pub reached: Option<Vec<u32>>,
+    /// Its primary, or the last one that it had.
+    #[n(8)]
+    pub last_primary: Option<u32>,
+    /// Whether only its disk keeps it from serving.
+    #[n(9)]
+    pub is_read_only: Option<bool>,
+    /// The address of its Sentinel port.
+    #[n(10)]
+    pub sentinel: Option<ClientAddress>,
 }
 
-/// Where clients reach a node's Redis port.
+impl RoleReport {
+    pub fn claims(&self) -> bool {
+        self.primary == Some(self.node)
+    }
+
+    /// Returns the node to which it sends clients of `primary`.
+    pub(crate) fn named(&self) -> Option<u32> {
+        self.primary.or(self.last_primary)
+    }
+
+    pub(crate) fn reaches(&self, node: u32) -> bool {
+        self.reached.as_ref().is_none_or(|reached| reached.contains(&node))
+    }
+}
+
+/// Where clients reach a port of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ClientAddress {
     /// A name or an IP address, without brackets.

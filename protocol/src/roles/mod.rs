@@ -1,127 +1,209 @@
-//! The rule by which a node chooses the primary. It has no votes and no quorum.
+//! The rule by which a node chooses the primary, from the [`RoleReport`]s of its peers. It has no votes and no quorum.
 //!
-//! A serving node that reaches no *claim* to the role makes one, and the others follow it for as long as it lasts. A node
-//! gives its claim up when it reaches a stronger one. More followers are stronger, so the larger side keeps its primary
-//! when a partition ends. Among equals the newer claim wins, so a primary that was cut off does not take the role back.
+//! 1. A node that reaches no *claim* to the role makes one. The others follow that claim for as long as it lasts.
+//! 2. Of two claims, the one with more followers is stronger, then the newer one. A node counts the followers of both in
+//!    the reports that it has itself, because a rival that was frozen still believes in its followers.
+//! 3. A node gives its claim up for a stronger one if their nodes reach each other, or if a majority follows that claim.
+//!
+//! So the role comes to rest under any lasting pattern of cuts: the node of a new claim reaches no rival, so no rival gives
+//! up for it until it has a majority, and then no claim is stronger. Without the condition in rule 3, one-way cuts in a
+//! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
+//!
+//! The result is the [`Directory`], from which a node answers Sentinel clients.
+
+mod directory;
+#[cfg(test)]
+mod network;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::{Directory, Primary};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
+use directory::Announcer;
+pub use directory::{Directory, ListedPeer, Primary};
 
-/// Time enough for a round of reports. A node claims the role only when it has served for so long, so that its peers
-/// know of it. It also waits so long for each peer that may make its claim needless.
-pub(super) const CLAIM_DELAY_MS: u64 = 1_000;
+/// Time enough for a round of reports. A node claims the role only when it has been available for so long, so that its
+/// peers know of it. It also waits so long for each peer that may make its claim needless.
+const CLAIM_DELAY_MS: u64 = 1_000;
+
+/// A node that has not decided for so long was frozen, and its reports are too old for a claim.
+const FROZEN_MS: u64 = 2_000;
+
+/// What a node can do for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fitness {
+    Serving,
+    /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
+    ReadOnly,
+    /// It drains or catches up.
+    Unfit,
+}
 
 #[derive(Clone, Debug)]
 enum PeerRole {
     Unasked,
-    Away,
+    Away { last: Option<RoleReport> },
     Answered { report: RoleReport, round_trip: Duration },
 }
 
+impl PeerRole {
+    fn last_report(&self) -> Option<&RoleReport> {
+        match self {
+            Self::Unasked => None,
+            Self::Away { last } => last.as_ref(),
+            Self::Answered { report, .. } => Some(report),
+        }
+    }
+}
+
+/// The reports that a node has.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct RoleChoice {
-    pub(super) own: RoleReport,
-    pub(super) directory: Directory,
+struct RoleView {
+    own: RoleReport,
     /// In the configured order.
     peers: Vec<PeerRole>,
-    serving_since: Option<MonoMs>,
+}
+
+impl RoleView {
+    fn answers(&self) -> impl Iterator<Item = (&RoleReport, Duration)> {
+        self.peers.iter().filter_map(|peer| match peer {
+            PeerRole::Answered { report, round_trip } => Some((report, *round_trip)),
+            PeerRole::Unasked | PeerRole::Away { .. } => None,
+        })
+    }
+
+    fn peer_reports(&self) -> impl Iterator<Item = &RoleReport> {
+        self.answers().map(|(report, _)| report)
+    }
+
+    fn all_reports(&self) -> impl Iterator<Item = &RoleReport> {
+        self.peer_reports().chain([&self.own])
+    }
+
+    fn unasked(&self) -> usize {
+        self.peers.iter().filter(|peer| matches!(peer, PeerRole::Unasked)).count()
+    }
+
+    /// Whether clients should use a node: it serves, or it is read-only and none is better.
+    fn is_available(&self, node: &RoleReport) -> bool {
+        let is_better = |other: &RoleReport| other.is_serving && other.address.is_some();
+        let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
+        node.is_serving || (node.is_read_only == Some(true) && is_last_resort())
+    }
+
+    fn is_eligible(&self, node: &RoleReport) -> bool {
+        node.address.is_some() && self.is_available(node)
+    }
+
+    fn followers(&self, of: &RoleReport) -> usize {
+        self.all_reports().filter(|report| report.node != of.node && report.primary == Some(of.node)).count()
+    }
+
+    fn has_majority(&self, claim: &RoleReport) -> bool {
+        2 * (self.followers(claim) + 1) > self.peers.len() + 1
+    }
+
+    /// Returns the claim that this node keeps or follows.
+    fn best_claim(&self) -> Option<&RoleReport> {
+        let claims = || self.all_reports().filter(|report| report.claims() && self.is_eligible(report));
+        let strength = |claim: &&RoleReport| (self.followers(claim), claim.term, Reverse(claim.node));
+        match claims().find(|claim| Some(claim.node) == self.own.primary) {
+            None => claims().max_by_key(strength),
+            // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
+            Some(followed) if followed.node != self.own.node => Some(followed),
+            Some(own) => {
+                let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
+                rivals.chain([own]).max_by_key(strength)
+            }
+        }
+    }
+}
+
+/// One node's part in the choice. Changes take effect at the next call of [`decide`](Self::decide).
+#[derive(Clone, Debug)]
+pub struct RoleChoice {
+    view: RoleView,
+    announcer: Announcer,
+    decided: MonoMs,
+    available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
 }
 
 impl RoleChoice {
-    pub(super) fn new(own: NodeId, peers: usize) -> Self {
-        let (own, peers) = (RoleReport { node: own.0, ..RoleReport::default() }, vec![PeerRole::Unasked; peers]);
-        Self { own, directory: Directory::default(), peers, serving_since: None, vacant_since: None }
+    pub fn new(own: NodeId, peers: usize) -> Self {
+        let own = RoleReport { node: own.0, ..RoleReport::default() };
+        let view = RoleView { own, peers: vec![PeerRole::Unasked; peers] };
+        Self { announcer: Announcer::new(peers), view, decided: MonoMs(0), available_since: None, vacant_since: None }
     }
 
-    pub(super) fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
-        let answer = answer.filter(|(report, _)| report.node != self.own.node);
-        self.peers[link.0] =
-            answer.map_or(PeerRole::Away, |(report, round_trip)| PeerRole::Answered { report, round_trip });
+    /// Sets the addresses of the node's Redis port and Sentinel port. Only then does the node take part in the choice.
+    pub fn advertise(&mut self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
+        self.view.own.address = Some(redis);
+        self.view.own.sentinel = sentinel;
     }
 
-    pub(super) fn decide(&mut self, now: MonoMs, is_serving: bool) {
-        let before = self.own.clone();
-        self.own.is_serving = is_serving;
-        self.serving_since = is_serving.then(|| self.serving_since.unwrap_or(now));
-        self.own.followers = self.reports().filter(|peer| peer.primary == Some(before.node)).count() as u32;
-        self.own.demand = self.reports().map(|peer| peer.demand).fold(before.demand, Ord::max);
-        if before.address.is_some() {
+    pub fn note_demand(&mut self, demand: SentinelDemand) {
+        self.view.own.demand = self.view.own.demand.max(demand);
+    }
+
+    /// Takes a peer's report and how long it took; `None` if the peer does not answer.
+    pub fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
+        self.view.peers[link.0] = match answer {
+            Some((report, round_trip)) if report.node != self.view.own.node => {
+                self.note_demand(report.demand);
+                PeerRole::Answered { report, round_trip }
+            }
+            _ => PeerRole::Away { last: self.view.peers[link.0].last_report().cloned() },
+        };
+    }
+
+    pub fn report(&self) -> &RoleReport {
+        &self.view.own
+    }
+
+    pub fn directory(&self) -> &Directory {
+        &self.announcer.directory
+    }
+
+    /// Applies the rule. It must be called several times a second.
+    pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
+        self.view.own.is_serving = fitness == Fitness::Serving;
+        self.view.own.is_read_only = Some(fitness == Fitness::ReadOnly);
+        self.view.own.reached = Some(self.view.peer_reports().map(|peer| peer.node).collect());
+        self.view.own.followers = self.view.followers(&self.view.own) as u32;
+        let was_frozen = now.since(self.decided) >= FROZEN_MS;
+        let since = self.available_since.filter(|_| !was_frozen).unwrap_or(now);
+        self.available_since = self.view.is_available(&self.view.own).then_some(since);
+        self.decided = now;
+        if self.view.own.address.is_some() {
             self.choose_primary(now);
         }
-        // A follower may have sent clients here until it changed its mind, so each one that leaves counts.
-        let has_lost_role = !claims(&self.own) && (claims(&before) || self.own.followers < before.followers);
-        let is_dismissal = (has_lost_role && self.own.demand >= SentinelDemand::Primary)
-            || (before.is_serving && !is_serving && self.own.demand >= SentinelDemand::Nearest);
-        self.directory = Directory {
-            own: self.own.address.clone(),
-            is_serving,
-            substitute: self.substitute().filter(|_| !is_serving),
-            primary: self.primary(),
-            peers: self.reports().filter_map(|peer| peer.address.clone()).collect(),
-            dismissals: self.directory.dismissals + u64::from(is_dismissal),
-        };
+        self.announcer.update(now, &self.view);
     }
 
     fn choose_primary(&mut self, now: MonoMs) {
-        let claims_made = self.reports().chain([&self.own]).filter(|report| claims(report) && is_eligible(report));
-        // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
-        let is_followed = |report: &RoleReport| !claims(&self.own) && self.own.primary == Some(report.node);
-        let best = claims_made.max_by_key(|it| (is_followed(it), it.followers, it.term, Reverse(it.node)));
-        self.own.primary = best.map(|report| report.node);
-        if !claims(&self.own) {
-            self.own.term = self.reports().map(|peer| peer.term).fold(self.own.term, Ord::max);
+        let view = &mut self.view;
+        view.own.primary = view.best_claim().map(|claim| claim.node);
+        if !view.own.claims() {
+            view.own.term = view.peer_reports().map(|peer| peer.term).fold(view.own.term, Ord::max);
         }
-        let has_asked_all = !self.peers.iter().any(|peer| matches!(peer, PeerRole::Unasked));
-        let is_known = self.serving_since.is_some_and(|since| now.0 >= since.0 + CLAIM_DELAY_MS);
-        let may_claim = self.own.primary.is_none() && is_known && has_asked_all;
+        let is_known = self.available_since.is_some_and(|since| now.since(since) >= CLAIM_DELAY_MS);
+        let may_claim = view.own.primary.is_none() && is_known && view.unasked() == 0;
         self.vacant_since = may_claim.then(|| self.vacant_since.unwrap_or(now));
         // A peer with a lower id comes first. A peer that still has a primary may be right.
         let goes_first =
-            |peer: &&RoleReport| peer.primary.is_some() || (is_eligible(peer) && peer.node < self.own.node);
-        let delay_ms = CLAIM_DELAY_MS * self.reports().filter(goes_first).count() as u64;
-        if self.vacant_since.take_if(|since| now.0 >= since.0 + delay_ms).is_some() {
-            (self.own.primary, self.own.term) = (Some(self.own.node), self.own.term.saturating_add(1));
+            |peer: &&RoleReport| peer.primary.is_some() || (view.is_eligible(peer) && peer.node < view.own.node);
+        let delay_ms = CLAIM_DELAY_MS * view.peer_reports().filter(goes_first).count() as u64;
+        if self.vacant_since.take_if(|since| now.since(*since) >= delay_ms).is_some() {
+            view.own.primary = Some(view.own.node);
+            view.own.term = view.own.term.saturating_add(1);
         }
+        view.own.last_primary = view.own.named();
+        debug_assert!(!view.own.claims() || view.is_eligible(&view.own));
     }
-
-    fn primary(&self) -> Option<Primary> {
-        let named = self.reports().chain([&self.own]).find(|report| Some(report.node) == self.own.primary);
-        let Some(RoleReport { address: Some(address), term, .. }) = named.cloned() else {
-            return self.directory.primary.clone().map(|last| Primary { is_down: true, ..last });
-        };
-        Some(Primary { address, term, is_down: false })
-    }
-
-    /// Returns the serving peer that answers fastest. An earlier choice stays while that peer serves.
-    fn substitute(&self) -> Option<ClientAddress> {
-        let eligible = self.answers().filter(|(report, _)| is_eligible(report));
-        let best = eligible.min_by_key(|(report, took)| (report.address != self.directory.substitute, *took));
-        best.and_then(|(report, _)| report.address.clone())
-    }
-
-    fn answers(&self) -> impl Iterator<Item = (&RoleReport, Duration)> {
-        self.peers.iter().filter_map(|peer| match peer {
-            PeerRole::Answered { report, round_trip } => Some((report, *round_trip)),
-            PeerRole::Unasked | PeerRole::Away => None,
-        })
-    }
-
-    fn reports(&self) -> impl Iterator<Item = &RoleReport> {
-        self.answers().map(|(report, _)| report)
-    }
-}
-
-pub(super) fn claims(report: &RoleReport) -> bool {
-    report.primary == Some(report.node)
-}
-
-fn is_eligible(report: &RoleReport) -> bool {
-    report.is_serving && report.address.is_some()
 }

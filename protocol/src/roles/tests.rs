@@ -1,184 +1,204 @@
-//! The rule on a simulated network, in which each node asks its peers at moments of its own.
+//! The choice of the primary, on the simulated [`Network`].
 
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use super::choice::{CLAIM_DELAY_MS, RoleChoice};
-use crate::causality::NodeId;
-use crate::format::role::{ClientAddress, SentinelDemand};
-use crate::replica::{LinkId, MonoMs};
+use super::Fitness::{ReadOnly, Serving, Unfit};
+use super::network::{Network, address, pairs};
+use crate::format::role::SentinelDemand;
 
-const ROUND_MS: u64 = 250;
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 60;
 
-struct Network {
-    nodes: Vec<RoleChoice>,
-    serving: Vec<bool>,
-    /// Pairs of nodes that don't reach each other, the lower id first.
-    cuts: BTreeSet<(usize, usize)>,
-    now: MonoMs,
-    random: fastrand::Rng,
-}
-
-impl Network {
-    /// Returns nodes that have just started, and are catching up.
-    fn starting(size: usize, seed: u64) -> Self {
-        let (nodes, random) = ((0..size).map(|id| started(id, size)).collect(), fastrand::Rng::with_seed(seed));
-        Self { nodes, serving: vec![false; size], cuts: BTreeSet::new(), now: MonoMs(0), random }
-    }
-
-    /// Returns a network that has settled. Clients have asked node 0 for the primary.
-    fn new(size: usize, seed: u64) -> Self {
-        let mut network = Self { serving: vec![true; size], ..Self::starting(size, seed) };
-        network.nodes[0].own.demand = SentinelDemand::Primary;
-        network.settle();
-        network
-    }
-
-    /// Each node asks each peer once, in any order.
-    fn round(&mut self) {
-        let size = self.nodes.len();
-        let mut calls: Vec<_> = (0..size * size).map(|at| (at / size, at % size)).filter(|(a, b)| a != b).collect();
-        self.random.shuffle(&mut calls);
-        self.now.0 += ROUND_MS;
-        for (from, to) in calls {
-            self.nodes[to].decide(self.now, self.serving[to]);
-            let answer = (self.nodes[to].own.clone(), Duration::from_millis(from.abs_diff(to) as u64));
-            let is_reached = !self.cuts.contains(&(from.min(to), from.max(to)));
-            self.nodes[from].hear(LinkId(to - usize::from(to > from)), is_reached.then_some(answer));
-            self.nodes[from].decide(self.now, self.serving[from]);
-        }
-    }
-
-    /// Returns the primary that each node names in the end, and checks that nothing changes any more.
-    fn settle(&mut self) -> Vec<Option<u32>> {
-        let [earlier, later] = [(); 2].map(|()| {
-            (0..2 * self.nodes.len() as u64 * CLAIM_DELAY_MS / ROUND_MS).for_each(|_| self.round());
-            self.nodes.iter().map(|node| (node.own.clone(), node.directory.clone())).collect::<Vec<_>>()
-        });
-        assert_eq!(earlier, later, "with the cuts {:?}", self.cuts);
-        later.iter().map(|(report, _)| report.primary).collect()
-    }
-
-    fn split(&mut self, side: &[usize]) {
-        let pairs = (0..self.nodes.len()).flat_map(|high| (0..high).map(move |low| (low, high)));
-        self.cuts = pairs.filter(|(low, high)| side.contains(low) != side.contains(high)).collect();
-    }
-
-    fn dismissals(&self) -> Vec<u64> {
-        self.nodes.iter().map(|node| node.directory.dismissals).collect()
-    }
-}
-
-fn address(id: usize) -> ClientAddress {
-    ClientAddress { host: format!("node{id}"), port: 6379 }
-}
-
-fn started(id: usize, size: usize) -> RoleChoice {
-    let mut node = RoleChoice::new(NodeId(id as u32), size - 1);
-    node.own.address = Some(address(id));
-    node
+fn networks(sizes: &[usize]) -> impl Iterator<Item = (Network, usize)> {
+    (0..SEEDS).zip(sizes.iter().cycle()).map(|(seed, size)| (Network::new(*size, seed), *size))
 }
 
 #[test]
 fn nodes_that_start_together_make_one_claim() {
     for seed in 0..SEEDS {
         let (mut network, mut claimants) = (Network::starting(3, seed), BTreeSet::new());
-        let starts = [(); 3].map(|()| network.random.u8(..6));
-        for round in 0..24 {
-            network.serving = starts.iter().map(|start| round >= *start).collect();
-            network.round();
-            claimants.extend(network.nodes.iter().filter_map(|node| node.own.primary));
+        let starts = [(); 3].map(|()| network.random.u8(..30));
+        for step in 0..120 {
+            network.fitness = starts.iter().map(|start| if step >= *start { Serving } else { Unfit }).collect();
+            network.run(50);
+            claimants.extend(network.primaries().into_iter().flatten());
         }
         assert_eq!(claimants.len(), 1, "seed {seed}: {starts:?}");
     }
 }
 
 #[test]
-fn primary_that_was_cut_off_does_not_take_the_role_back() {
-    for (seed, size) in (0..SEEDS).zip([2, 3, 5].into_iter().cycle()) {
-        let mut network = Network::new(size, seed);
-        assert_eq!(network.settle(), vec![Some(0); size]);
-        network.split(&[0]);
-        assert_eq!(network.settle(), (0..size).map(|id| Some(id.min(1) as u32)).collect::<Vec<_>>());
+fn primary_that_was_cut_off_or_frozen_does_not_take_the_role_back() {
+    for (mut network, size) in networks(&[2, 3, 5]) {
+        if network.random.bool() {
+            network.split(&[0]);
+        } else {
+            network.frozen[0] = true;
+        }
+        assert_eq!(network.settle()[1..], vec![Some(1); size - 1]);
         network.split(&[]);
+        network.frozen[0] = false;
+        network.max_delay_ms = 900;
         assert_eq!(network.settle(), vec![Some(1); size]);
-        let dismissed: Vec<_> = network.dismissals().iter().map(|count| *count > 0).collect();
-        assert_eq!(dismissed, (0..size).map(|id| id == 0).collect::<Vec<_>>(), "seed {seed}");
+        assert_eq!(network.dismissals()[1..], vec![0; size - 1]);
+        network.assert_clients_at(1);
     }
 }
 
 #[test]
-fn larger_side_keeps_its_primary() {
-    for seed in 0..SEEDS {
-        let mut network = Network::new(5, seed);
+fn node_that_was_frozen_during_a_switch_leaves_the_role_where_it_is() {
+    for (mut network, _) in networks(&[3]) {
+        network.frozen[0] = true;
+        let moment = network.random.u64(1_500..3_000);
+        network.run(moment);
+        // Of two claims that never met, neither node can tell which is newer.
+        if network.nodes[1].report().claims() {
+            network.settle();
+        }
+        network.frozen[1] = true;
+        assert_eq!(network.settle()[2], Some(2));
+        network.frozen[1] = false;
+        assert_eq!(network.settle()[1..], [Some(2); 2]);
+    }
+}
+
+#[test]
+fn larger_side_keeps_its_primary_and_says_so() {
+    for (mut network, _) in networks(&[5]) {
         network.split(&[3, 4]);
         assert_eq!(network.settle(), [0, 0, 0, 3, 3].map(Some));
+        let is_down: Vec<_> = network.nodes[3].directory().peers.iter().map(|peer| peer.is_down).collect();
+        assert_eq!(is_down, [true, true, true, false]);
         network.split(&[]);
         assert_eq!(network.settle(), [Some(0); 5]);
         assert_eq!(network.dismissals()[..3], [0; 3]);
+        let reminders: Vec<_> = network.nodes.iter().map(|node| node.directory().reminders).collect();
+        assert_eq!(reminders, [1, 0, 0, 0, 0]);
     }
 }
 
 #[test]
-fn restarted_node_follows_the_primary_that_it_finds() {
-    for seed in 0..SEEDS {
-        let mut network = Network::new(3, seed);
-        network.split(&[0]);
+fn primary_that_nobody_reaches_follows_the_majority() {
+    for (mut network, size) in networks(&[3, 5]) {
+        network.cuts = (1..size).map(|from| (from, 0)).collect();
+        assert_eq!(network.settle(), vec![Some(1); size]);
+        network.assert_clients_at(1);
+    }
+}
+
+#[test]
+fn clients_that_waited_for_a_starting_node_go_on_to_the_primary() {
+    for (mut network, _) in networks(&[3]) {
+        network.restart(0);
+        network.frozen[0] = true;
         network.settle();
-        network.nodes[0] = started(0, 3);
-        network.split(&[]);
-        assert_eq!((network.settle(), network.dismissals()), (vec![Some(1); 3], vec![0; 3]));
+        network.assert_clients_at(0);
+        network.frozen[0] = false;
+        assert_eq!(network.settle(), [Some(1); 3]);
+        assert_eq!(network.dismissals()[1..], [0; 2]);
+        network.assert_clients_at(1);
+    }
+}
+
+#[test]
+fn clients_are_at_the_next_primary_three_seconds_after_a_drain() {
+    for (mut network, _) in networks(&[2, 3, 5]) {
+        network.fitness[0] = Unfit;
+        network.run(3_000);
+        network.assert_clients_at(1);
     }
 }
 
 #[test]
 fn node_that_stops_serving_names_its_fastest_peer() {
     let mut network = Network::new(4, 0);
-    network.serving[0] = false;
+    network.fitness[0] = Unfit;
     assert_eq!(network.settle(), [Some(1); 4]);
-    assert_eq!(network.nodes[0].directory.substitute, Some(address(1)));
-    network.serving[1] = false;
+    assert_eq!(network.nodes[0].directory().substitute, Some(address(1)));
+    network.fitness[1] = Unfit;
     network.settle();
-    network.serving[1] = true;
+    network.fitness[1] = Serving;
     assert_eq!(network.settle(), [Some(2); 4]);
-    assert_eq!(network.nodes[0].directory.substitute, Some(address(2)), "the substitute stays");
-    network.serving.fill(false);
+    assert_eq!(network.nodes[0].directory().substitute, Some(address(2)), "the substitute stays");
+    network.fitness.fill(Unfit);
     assert_eq!(network.settle(), [None; 4]);
-    assert!(network.nodes.iter().all(|node| node.directory.primary.as_ref().unwrap().is_down));
+    assert!(network.nodes.iter().all(|node| node.directory().primary.as_ref().unwrap().is_down));
+}
+
+#[test]
+fn read_only_nodes_stand_in_until_one_serves() {
+    for (mut network, _) in networks(&[3]) {
+        network.fitness = vec![Unfit, ReadOnly, ReadOnly];
+        assert_eq!(network.settle(), [Some(1); 3]);
+        assert_eq!([0, 1, 2].map(|node| network.nodes[node].directory().is_available), [false, true, true]);
+        network.assert_clients_at(1);
+        network.fitness[2] = Serving;
+        assert_eq!(network.settle(), [Some(2); 3]);
+        assert_eq!(network.nodes[1].directory().substitute, Some(address(2)));
+        network.assert_clients_at(2);
+    }
 }
 
 #[test]
 fn without_sentinel_clients_nobody_is_dismissed() {
-    let mut network = Network { serving: vec![true; 3], ..Network::starting(3, 0) };
+    let mut network = Network::starting(3, 0);
     assert_eq!(network.settle(), [Some(0); 3]);
-    network.serving[0] = false;
+    network.fitness[0] = Unfit;
     assert_eq!((network.settle(), network.dismissals()), (vec![Some(1); 3], vec![0; 3]));
+}
+
+/// Checks that the role comes to rest, and that each serving node then reaches its primary.
+fn assert_rest(network: &mut Network) {
+    for (id, primary) in network.settle().into_iter().enumerate() {
+        if network.fitness[id] == Serving && !network.frozen[id] {
+            let primary = primary.unwrap() as usize;
+            assert!(network.fitness[primary] == Serving && network.nodes[primary].report().claims());
+            assert!(!network.frozen[primary] && !network.cuts.contains(&(id, primary)));
+        }
+    }
+}
+
+#[test]
+fn role_rests_under_one_way_cuts() {
+    for (size, step) in [(3, 1), (4, 7)] {
+        for pattern in (0..1 << pairs(size).count()).step_by(step) {
+            let mut network = Network::new(size, pattern);
+            network.cuts = pairs(size).enumerate().filter(|(bit, _)| pattern >> bit & 1 == 1).map(|it| it.1).collect();
+            assert_rest(&mut network);
+        }
+    }
 }
 
 #[test]
 fn any_network_settles_and_a_whole_one_agrees() {
-    for seed in 0..SEEDS {
-        let size = 2 + seed as usize % 5;
+    for seed in 0..5 * SEEDS {
+        let size = 2 + seed as usize % 6;
         let mut network = Network::new(size, seed);
-        for _ in 0..20 {
-            let (one, other) = (network.random.usize(..size), network.random.usize(..size));
-            match network.random.u8(..4) {
-                0 => network.nodes[one] = started(one, size),
-                1 => network.serving[one] ^= one > 0,
-                _ => network.cuts = &network.cuts ^ &[(one.min(other), one.max(other))].into(),
+        network.max_delay_ms = network.random.u64(..900);
+        for _ in 0..10 * size {
+            let node = network.random.usize(..size);
+            let other = (node + network.random.usize(1..size)) % size;
+            match network.random.u8(..10) {
+                0 => {
+                    network.restart(node);
+                    // No node stores the demand. If all restart between a client's question and its connection, only
+                    // the next question brings it back.
+                    network.nodes[node].note_demand(SentinelDemand::Primary);
+                }
+                1 => network.fitness[node] = network.random.choice([Serving, Serving, ReadOnly, Unfit]).unwrap(),
+                2 => network.frozen[node] ^= true,
+                _ => network.cuts = &network.cuts ^ &[(node, other)].into(),
             }
-            (0..network.random.u8(..6)).for_each(|_| network.round());
+            let lasts = network.random.u64(..1_500);
+            network.run(lasts);
         }
-        for (id, primary) in network.settle().into_iter().enumerate().filter(|(id, _)| network.serving[*id]) {
-            let primary = primary.unwrap() as usize;
-            assert!(network.serving[primary] && network.nodes[primary].own.primary == Some(primary as u32));
-            assert!(id == primary || !network.cuts.contains(&(id.min(primary), id.max(primary))), "seed {seed}");
-        }
+        assert_rest(&mut network);
         network.split(&[]);
+        network.frozen.fill(false);
+        network.fitness[0] = Serving;
         let named = network.settle();
-        assert!(named[0].is_some() && named == vec![named[0]; size], "seed {seed}: {named:?}");
+        assert_eq!(named, vec![named[0]; size], "seed {seed}");
+        network.assert_clients_at(named[0].unwrap() as usize);
     }
 }

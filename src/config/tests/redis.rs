@@ -17,6 +17,19 @@ fn redis_port_is_off_without_a_valid_address() {
 }
 
 #[test]
+fn sentinel_port_needs_the_redis_port_and_its_protection() {
+    const LISTEN: (&str, &str) = ("CAUSEWAY_SENTINEL_LISTEN", "127.0.0.1:26379");
+    const ADVERTISE: (&str, &str) = ("CAUSEWAY_SENTINEL_ADVERTISE", "other:2");
+    const REDIS: [(&str, &str); 2] = [("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6380"), ("CAUSEWAY_REDIS_ADVERTISE", "a:1")];
+    let with = |more: &[(&'static str, &'static str)]| node0(&[&REDIS[..], more].concat());
+    assert_eq!(load(&with(&[LISTEN])).unwrap().sentinel_advertise, Some(("a".to_owned(), 26379)));
+    assert_eq!(load(&with(&[LISTEN, ADVERTISE])).unwrap().sentinel_advertise, Some(("other".to_owned(), 2)));
+    assert!(load(&with(&[ADVERTISE])).unwrap().warnings[0].contains("has no effect"));
+    assert!(problems(&node0(&[REDIS[0], LISTEN]))[0].contains("CAUSEWAY_REDIS_ADVERTISE"));
+    assert!(problems(&with(&[(LISTEN.0, "0.0.0.0:26379")]))[0].contains(LISTEN.0));
+}
+
+#[test]
 fn advertised_address_is_one_that_clients_can_use() {
     const NAME: &str = "CAUSEWAY_REDIS_ADVERTISE";
     let with = |value| node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6380"), (NAME, value)]);

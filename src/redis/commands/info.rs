@@ -4,7 +4,7 @@
 use std::fmt::{Display, Write};
 
 use super::server::REDIS_VERSION;
-use super::{COMMANDS, replication};
+use super::{COMMANDS, replication, sentinel};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::pubsub::Topic;
@@ -33,6 +33,15 @@ const SECTIONS: [Section; 11] = [
     ("Errorstats", errors),
     ("Cluster", |_, text| text.field("cluster_enabled", 0)),
     ("Keyspace", keyspace),
+];
+
+const SENTINEL_SECTIONS: [Section; 4] = [
+    ("Server", server),
+    ("Clients", clients),
+    ("CPU", cpu),
+    ("Sentinel", |call, text| {
+        sentinel::info_fields(call).into_iter().for_each(|(name, value)| text.field(name, value))
+    }),
 ];
 
 struct InfoText {
@@ -66,7 +75,8 @@ pub(super) fn info(call: &mut Call) -> Result<Reply> {
     let (wants_all, wants_default) =
         (is_named("all") || is_named("everything"), call.args.len() == 0 || is_named("default"));
     let mut info = InfoText { text: String::new(), shows_status: call.has(Scope::Status) };
-    for (title, add_fields) in SECTIONS {
+    let sections: &[Section] = if call.server.options.only_sentinel { &SENTINEL_SECTIONS } else { &SECTIONS };
+    for &(title, add_fields) in sections {
         if wants_all || (wants_default && title != NOT_BY_DEFAULT) || is_named(title) {
             let gap = if info.text.is_empty() { "" } else { "\r\n" };
             info.text.extend([gap, "# ", title, "\r\n"]);
@@ -79,7 +89,7 @@ pub(super) fn info(call: &mut Call) -> Result<Reply> {
 fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     let uptime = server.started.elapsed().as_secs();
     text.field("redis_version", REDIS_VERSION);
-    text.field("redis_mode", "standalone");
+    text.field("redis_mode", server.mode());
     text.field("server_name", "causeway");
     text.field("causeway_version", env!("CARGO_PKG_VERSION"));
     text.field("causeway_node", server.node.members().own);

@@ -39,6 +39,7 @@ use super::reply::Reply;
 use crate::security::auth::Scope;
 use crate::types::KeyCause;
 pub(super) use blocking::BlockedPop;
+pub(super) use sentinel::wait_for_primary;
 pub(super) use server::REDIS_VERSION;
 pub(super) use table::COMMANDS;
 pub(super) use transactions::wait_for_peers;
@@ -129,6 +130,8 @@ pub(super) enum Flag {
     Alone,
     /// Outside a transaction, [`wait_for_peers`] comes first.
     WaitsForPeers,
+    /// Outside a transaction, [`wait_for_primary`] comes first.
+    WaitsForPrimary,
     /// Needs the exact number of keys.
     CountsKeys,
     /// Begins a transaction: the following commands are queued.

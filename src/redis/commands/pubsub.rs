@@ -23,14 +23,25 @@ pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
 
 pub(super) fn subscribe(call: &mut Call) -> Result<Reply> {
     unsubscribe(call)?;
-    let mut channels = call.args.clone().filter(|channel| !sentinel::is_channel(channel));
-    channels.try_for_each(|channel| call.check_covered(text_of(channel), "the channel")).map(|()| OK)
+    for channel in call.args.clone() {
+        if call.server.options.only_sentinel || sentinel::is_channel(channel) {
+            call.session.hears_sentinel = true;
+        } else {
+            call.check_covered(text_of(channel), "the channel")?;
+        }
+    }
+    Ok(OK)
 }
 
 pub(super) fn psubscribe(call: &mut Call) -> Result<Reply> {
     unsubscribe(call)?;
-    for pattern in call.args.clone().filter(|pattern| !sentinel::is_pattern(pattern)) {
-        call.check_covered(text_of(&Glob::new(pattern)?.prefix()), "all channels with the prefix")?;
+    for pattern in call.args.clone() {
+        let glob = Glob::new(pattern)?;
+        if call.server.options.only_sentinel || sentinel::is_pattern(pattern) {
+            call.session.hears_sentinel = true;
+        } else {
+            call.check_covered(text_of(&glob.prefix()), "all channels with the prefix")?;
+        }
     }
     Ok(OK)
 }

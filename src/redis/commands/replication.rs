@@ -6,10 +6,11 @@
 //!
 //! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 
-use crate::node::{NodeHandle, ServiceState};
+use crate::node::{NodeHandle, SentinelDemand, ServiceState};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::reply::Reply;
+use crate::redis::sentinel::MasterName;
 
 /// The host and the port of an unknown master.
 const NO_HOST: &str = "?";
@@ -20,24 +21,36 @@ fn offset(node: &NodeHandle) -> i64 {
     node.view().position.cast_signed()
 }
 
+/// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
+fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
+    if state != ServiceState::ReadOnly {
+        return state == ServiceState::Serving;
+    }
+    let directory = node.directory(SentinelDemand::None);
+    directory.is_available && directory.demand > SentinelDemand::None
+}
+
 pub(super) fn role(call: &mut Call) -> Result<Reply> {
-    let offset = Reply::from(offset(&call.server.node));
-    let link = match call.server.node.service_state() {
-        ServiceState::Serving => return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())])),
-        ServiceState::CatchingUp => "sync",
-        ServiceState::Draining | ServiceState::ReadOnly => "none",
-    };
+    if call.server.options.only_sentinel {
+        return Ok(Reply::Array(vec!["sentinel".into(), Reply::array(MasterName::ALL.map(MasterName::text))]));
+    }
+    let node = &call.server.node;
+    let (state, offset) = (node.service_state(), Reply::from(offset(node)));
+    if is_master(node, state) {
+        return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())]));
+    }
+    let link = if state == ServiceState::CatchingUp { "sync" } else { "none" };
     Ok(Reply::Array(vec!["slave".into(), NO_HOST.into(), NO_PORT.into(), link.into(), offset]))
 }
 
 pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
-    if node.service_state() == ServiceState::Serving { "master" } else { "replica" }
+    if is_master(node, node.service_state()) { "master" } else { "replica" }
 }
 
 /// Returns the fields of Redis 7.0, and the node's own name for its state.
 pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
     let (state, offset) = (node.service_state(), offset(node).to_string());
-    let (is_master, is_catching_up) = (state == ServiceState::Serving, state == ServiceState::CatchingUp);
+    let (is_master, is_catching_up) = (is_master(node, state), state == ServiceState::CatchingUp);
     let flag = |is_set| if is_set { "1" } else { "0" };
     let (port, id, no_id) = (NO_PORT.to_string(), format!("{:040x}", node.log_id().0), "0".repeat(40));
     let mut fields = vec![("role", if is_master { "master" } else { "slave" })];

@@ -1,18 +1,35 @@
 //! `SENTINEL`: the questions with which libraries find their node. [`crate::redis::sentinel`] tells them of changes.
 
+use std::time::Duration;
+
+use tokio::time::timeout;
+
 use super::server::subcommand_error;
-use crate::node::{ClientAddress, Directory, SentinelDemand};
+use crate::node::{ClientAddress, Directory, ListedPeer, NodeHandle, SentinelDemand};
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, coded, error};
+use crate::redis::framing::Words;
 use crate::redis::reply::Reply;
 use crate::redis::sentinel::{Master, MasterName};
 
 const NO_SUCH_NAME: CommandError = error("No such master with that name: a node has 'nearest' and 'primary'");
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
-/// Libraries ask their next Sentinel after this code.
+/// Only some libraries ask their next Sentinel after this code.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
 /// A serving node soon knows a primary. It must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
 const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
+
+/// Waits a moment for the first primary after a start, if the command asks for that name. A program that starts with
+/// the nodes would end with an error.
+pub(in crate::redis) async fn wait_for_primary(node: &NodeHandle, mut command: Words<'_>) {
+    const PATIENCE: Duration = Duration::from_secs(3);
+    if command.nth(2) == Some(MasterName::Primary.text().as_bytes()) {
+        let mut changes = node.watch_directory();
+        let is_settled = |directory: &Directory| directory.own.is_none() || directory.primary.is_some();
+        // After the time limit, the command says that there is none.
+        let _ = timeout(PATIENCE, changes.wait_for(is_settled)).await;
+    }
+}
 
 pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
@@ -31,25 +48,55 @@ pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
         // A program that read at another node could miss its own writes. Libraries read at the master instead.
         (b"replicas" | b"slaves", 1) => name.map(|_| Reply::Array(Vec::new())),
         (b"sentinels", 1) => name.map(|_| {
-            let peers = call.server.node.directory(SentinelDemand::None).peers;
-            Reply::array(
-                peers.iter().map(|peer| instance(&format!("{}:{}", peer.host, peer.port), peer, "sentinel", &[])),
-            )
+            let directory = call.server.node.directory(SentinelDemand::None);
+            Reply::Array(other_sentinels(call, &directory))
         }),
         _ => Err(subcommand_error(call, subcommand)),
     }
 }
 
+/// Describes the peers' ports of the kind that the client uses here.
+fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
+    let describe = |peer: &ListedPeer| {
+        let address = if call.server.options.only_sentinel { peer.sentinel.as_ref()? } else { &peer.redis };
+        let flags = if peer.is_down { "s_down,sentinel,disconnected" } else { "sentinel" };
+        Some(instance(&format!("{}:{}", address.host, address.port), address, flags, &[]))
+    };
+    directory.peers.iter().filter_map(describe).collect()
+}
+
+/// A node that knows no available node for a name answers as Redis Sentinel does: with the last one, which is down.
 fn look_up(call: &Call, name: MasterName) -> Result<(Master, Directory)> {
-    let mut directory = call.server.node.directory(name.demand());
+    let node = &call.server.node;
+    let mut directory = node.directory(name.demand());
     if directory.own.is_none() {
         let client = call.server.clients.find(call.session.id).filter(|_| name == MasterName::Nearest);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
+        // Without an address the node does not ask its peers, of which one may be better.
+        if !directory.is_available && !node.view().links.is_empty() {
+            return Err(UNKNOWN);
+        }
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });
     }
-    // A primary that is down soon has a successor. Meanwhile the answer is that of Redis Sentinel, the old address.
-    let master = name.master(&directory).filter(|master| !master.is_down || name == MasterName::Primary);
-    Ok((master.ok_or(if directory.is_serving { NO_PRIMARY_YET } else { UNKNOWN })?, directory))
+    let master = name.master(&directory).ok_or(if directory.is_available { NO_PRIMARY_YET } else { UNKNOWN })?;
+    Ok((master, directory))
+}
+
+/// Returns the section `Sentinel` of `INFO`. A monitor that reads it is no demand for the names.
+pub(super) fn info_fields(call: &Call) -> Vec<(String, String)> {
+    let directory = call.server.node.directory(SentinelDemand::None);
+    let sentinels = other_sentinels(call, &directory).len() + 1;
+    let mut fields = Vec::new();
+    for name in MasterName::ALL {
+        let Some(Master { address: ClientAddress { host, port }, is_down, .. }) = name.master(&directory) else {
+            continue;
+        };
+        let status = if is_down { "sdown" } else { "ok" };
+        let text = format!("name={},status={status},address={host}:{port},slaves=0,sentinels={sentinels}", name.text());
+        fields.push((format!("master{}", fields.len()), text));
+    }
+    fields.insert(0, ("sentinel_masters".to_owned(), fields.len().to_string()));
+    fields
 }
 
 fn describe(call: &Call, name: MasterName) -> Result<Reply> {
@@ -57,7 +104,7 @@ fn describe(call: &Call, name: MasterName) -> Result<Reply> {
     let numbers = [
         ("config-epoch", epoch),
         ("num-slaves", 0),
-        ("num-other-sentinels", directory.peers.len() as u64),
+        ("num-other-sentinels", other_sentinels(call, &directory).len() as u64),
         ("quorum", 1),
     ];
     Ok(instance(name.text(), &address, if is_down { "s_down,master" } else { "master" }, &numbers))

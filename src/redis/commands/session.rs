@@ -35,15 +35,18 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
         ));
     }
     call.session.resp = resp;
-    Ok(Reply::map([
+    let mut fields: Vec<(&str, Reply)> = vec![
         ("server", "redis".into()),
         ("version", REDIS_VERSION.into()),
         ("proto", Reply::Integer(resp as i64)),
         ("id", call.session.id.cast_signed().into()),
-        ("mode", "standalone".into()),
-        ("role", role_in_hello(&call.server.node).into()),
-        ("modules", Reply::Array(Vec::new())),
-    ]))
+        ("mode", call.server.mode().into()),
+    ];
+    if !call.server.options.only_sentinel {
+        fields.push(("role", role_in_hello(&call.server.node).into()));
+    }
+    fields.push(("modules", Reply::Array(Vec::new())));
+    Ok(Reply::map(fields))
 }
 
 pub(super) fn auth(call: &mut Call) -> Result<Reply> {

@@ -3,7 +3,7 @@
 use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
 use super::Flag::{
     Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
-    WaitsForPeers,
+    WaitsForPeers, WaitsForPrimary,
 };
 use super::Group::{
     Connection, Counters, Expiry, Hashes, Keys, Lists, Messages, Scans, Scripts, Server, Sets, SortedSets, Strings,
@@ -355,7 +355,7 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts]),
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)
         .help("GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
-            "Finds the node for the name nearest or primary").with(&[NotInScripts]),
+            "Finds the node for the name nearest or primary").with(&[Alone, NotInScripts, WaitsForPrimary]),
     command(Server, "slowlog", -2, Keyless, NoKeys, slowlog::slowlog)
         .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone]),
     command(Server, "time", 1, Keyless, NoKeys, server::time).help("", "Returns cluster time"),

@@ -88,7 +88,7 @@ impl<S: Read + Write> Client<S> {
         }
     }
 
-    pub(super) fn send(&mut self, bytes: &[u8]) {
+    pub(crate) fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).unwrap();
     }
 
@@ -98,7 +98,7 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Returns `None` if the server has closed the connection.
-    pub(super) fn next_reply(&mut self) -> Option<Value> {
+    pub(crate) fn next_reply(&mut self) -> Option<Value> {
         let mut chunk = [0; 16 << 10];
         loop {
             if let Some((reply, length)) = decode(&self.received) {
@@ -129,7 +129,7 @@ pub(super) fn assert_error(reply: &Value, text: &str) {
     assert!(is_error(reply) && reply.to_string().contains(text), "no '{text}' in {:.200}", reply.to_string());
 }
 
-pub(super) fn encode(commands: &str) -> Vec<u8> {
+pub(crate) fn encode(commands: &str) -> Vec<u8> {
     let word = |word: &str| match word {
         EMPTY => Vec::new(),
         BINARY => b"\xff\0\r\n".to_vec(),

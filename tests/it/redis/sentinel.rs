@@ -1,5 +1,7 @@
-//! Nodes as Redis Sentinels. tests/redis has the real libraries.
+//! Nodes as Redis Sentinels. tests/redis has the libraries of other languages.
 
+use redis::TypedCommands;
+use redis::sentinel::{SentinelClient, SentinelServerType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -14,29 +16,49 @@ use crate::support::{free_ports, until};
 struct Sentinels {
     cluster: Cluster,
     ports: [u16; 3],
+    /// The ports that are only a Sentinel.
+    sentinel_ports: [u16; 3],
 }
 
 impl Sentinels {
     async fn start() -> Self {
         let ports: [u16; 3] = free_ports();
+        let sentinel_ports: [u16; 3] = free_ports();
         let advertising = |id, launch| {
             let port = ports[id as usize];
-            with_port(launch, port).with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
+            with_port(launch, port)
+                .with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
+                .with("CAUSEWAY_SENTINEL_LISTEN", &format!("127.0.0.1:{}", sentinel_ports[id as usize]))
         };
         let cluster = Cluster::linked_with(advertising).await;
         cluster.until_acknowledged().await;
-        Self { cluster, ports }
+        let sentinels = Self { cluster, ports, sentinel_ports };
+        // A node that first hears a peer after a client has asked for `primary` closes its connections.
+        for node in 0..3 {
+            sentinels.until_listed(node, "sentinel").await;
+        }
+        sentinels
+    }
+
+    /// Waits until a node lists both its peers with these flags.
+    async fn until_listed(&self, node: usize, flags: &str) {
+        let listed = || self.sentinel(node).call("SENTINEL sentinels nearest");
+        let has_both = async || Some(listed()).filter(|peers| peers[0][9] == flags && peers[1][9] == flags);
+        until(has_both, async || listed().to_string()).await;
     }
 
     fn client(&self, node: usize) -> Client {
         Client::connect(self.ports[node])
     }
 
-    /// Returns the node that `asked` names, unless it names none or closes the connection first.
+    /// The node does not close this connection at a switch.
+    fn sentinel(&self, node: usize) -> Client {
+        Client::connect(self.sentinel_ports[node])
+    }
+
+    /// Returns the node that `asked` names, if any.
     fn named(&self, asked: usize, name: &str) -> Option<usize> {
-        let mut client = self.client(asked);
-        client.send(&encode(&format!("SENTINEL get-master-addr-by-name {name}")));
-        let reply = client.next_reply()?;
+        let reply = self.sentinel(asked).pipeline(&format!("SENTINEL get-master-addr-by-name {name}")).pop()?;
         self.ports.iter().position(|port| reply == json!(["localhost", port.to_string()]))
     }
 
@@ -93,20 +115,21 @@ async fn without_an_address_there_is_only_nearest() {
 
     ask(node.launch.port, &["drain", "--wait", "0"]);
     assert_eq!(client.next_reply(), None);
-    node.client().expect_error("SENTINEL get-master-addr-by-name nearest", "-IDONTKNOW");
-    assert_eq!(node.client().call("SENTINEL masters"), json!([]));
+    let master = node.client().call("HELLO 3; SENTINEL master nearest");
+    assert_eq!(["port", "flags"].map(|field| &master[field]), [&port[..], "s_down,master"]);
 }
 
-/// After `IDONTKNOW` from each node, Predis would never ask again.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_an_address_a_draining_node_leaves_the_answer_to_its_peers() {
+    let (cluster, ports) = cluster(&[]).await;
+    cluster.nodes[0].drain();
+    Client::connect(ports[0]).expect_error("SENTINEL get-master-addr-by-name nearest", "-IDONTKNOW");
+}
+
 #[tokio::test]
-async fn ready_node_without_a_primary_yet_keeps_its_clients() {
+async fn first_question_waits_for_the_first_primary() {
     let node = RedisNode::start(&[("CAUSEWAY_REDIS_ADVERTISE", "localhost:1")]).await;
-    let mut client = node.client();
-    let named = async || {
-        let reply = client.pipeline("SENTINEL get-master-addr-by-name primary").pop().unwrap();
-        (!reply.to_string().contains("-ERR there is no primary yet")).then_some(reply)
-    };
-    assert_eq!(until(named, async || "there is no primary".into()).await, json!(["localhost", "1"]));
+    assert_eq!(node.client().call("PING; SENTINEL get-master-addr-by-name primary"), json!(["localhost", "1"]));
 }
 
 #[tokio::test]
@@ -116,7 +139,13 @@ async fn any_token_hears_sentinel_events_and_none_can_forge_them() {
     let (node, _file) = node_with(&[&narrow, &wide]).await;
     client_with(&node, &narrow).call("SENTINEL masters; SUBSCRIBE +switch-master; PSUBSCRIBE [-+]sdown");
     client_with(&node, &narrow).expect_error("PSUBSCRIBE +*", "-NOPERM");
-    client_with(&node, &wide).expect_error("PUBLISH +switch-master forged", "reserved");
+    let of_rueidis = "+sentinel +slave -sdown +sdown +switch-master +reboot";
+    let of_lettuce = "failover-end failover-end-for-timeout fix-slave-config +convert-to-slave +role-change \
+                      +elected-leader +reset-master -odown";
+    for channel in of_rueidis.split(' ').chain(of_lettuce.split(' ')) {
+        client_with(&node, &narrow).call(&format!("SUBSCRIBE {channel}"));
+        client_with(&node, &wide).expect_error(&format!("PUBLISH {channel} forged"), "reserved");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +153,7 @@ async fn primary_moves_after_a_crash_or_a_stop_and_stays() {
     let mut sentinels = Sentinels::start().await;
     for signal in [Signal::KILL, Signal::TERM] {
         let old = sentinels.until_primary_among(&[0, 1, 2]).await;
-        let mut listener = sentinels.client(others(old)[0]);
+        let mut listener = sentinels.sentinel(others(old)[0]);
         listener.call("SUBSCRIBE +switch-master");
         sentinels.cluster.nodes[old].signal(signal);
         sentinels.cluster.nodes[old].ended().await;
@@ -143,15 +172,16 @@ async fn each_side_has_a_primary_and_the_loser_sends_its_clients_away() {
     let old = sentinels.until_primary_among(&[0, 1, 2]).await;
     let (mut consumer, mut listener) = (sentinels.consumer(old).await, sentinels.client(old));
     listener.call("SUBSCRIBE +switch-master");
+    let mut subscriber = sentinels.client(old);
+    subscriber.call("SUBSCRIBE news");
     sentinels.cluster.cut_off(old);
     let new = sentinels.until_primary_among(&others(old)).await;
     let mut winner = sentinels.client(new);
-    let alone = async || (sentinels.client(old).call("SENTINEL sentinels primary") == json!([])).then_some(());
-    until(alone, async || "the old primary still counts its peers".into()).await;
+    sentinels.until_listed(old, "s_down,sentinel,disconnected").await;
     assert_eq!(["primary", "nearest"].map(|name| sentinels.named(old, name)), [Some(old); 2]);
 
     sentinels.cluster.heal();
-    assert_eq!(consumer.next_reply(), None);
+    assert_eq!((consumer.next_reply(), subscriber.next_reply()), (None, None));
     assert_eq!(listener.reply(), sentinels.switch("primary", old, new));
     assert_eq!(sentinels.until_primary_among(&[0, 1, 2]).await, new);
     assert_eq!(winner.call("PING"), "+PONG");
@@ -162,8 +192,6 @@ async fn draining_node_names_a_peer_and_sends_its_clients_there() {
     let sentinels = Sentinels::start().await;
     let primary = sentinels.until_primary_among(&[0, 1, 2]).await;
     let node = others(primary)[0];
-    let knows_peers = async || sentinels.client(node).call("SENTINEL sentinels nearest").get(1).cloned();
-    assert_eq!(until(knows_peers, async || "a peer is not listed".into()).await[9], "sentinel");
     let (mut consumer, mut listener) = (sentinels.consumer(node).await, sentinels.client(node));
     listener.call("SUBSCRIBE +switch-master");
 
@@ -184,4 +212,55 @@ async fn nodes_with_one_address_warn_once() {
     let (cluster, _) = cluster(&[("CAUSEWAY_REDIS_ADVERTISE", "same:6379")]).await;
     let warnings = || cluster.nodes[0].log().matches("the same CAUSEWAY_REDIS_ADVERTISE").count();
     assert_eq!(until(async || Some(warnings()).filter(|count| *count > 0), async || "no warning".into()).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_primary_returns_as_a_follower() {
+    let sentinels = Sentinels::start().await;
+    let old = sentinels.until_primary_among(&[0, 1, 2]).await;
+    let mut consumer = sentinels.consumer(old).await;
+    sentinels.cluster.nodes[old].signal(Signal::STOP);
+    let new = sentinels.until_primary_among(&others(old)).await;
+    sentinels.cluster.nodes[old].signal(Signal::CONT);
+    assert_eq!(sentinels.until_primary_among(&[0, 1, 2]).await, new);
+    assert_eq!(consumer.next_reply(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sentinel_port_has_no_keys_and_no_messages_of_clients() {
+    let sentinels = Sentinels::start().await;
+    let mut sentinel = sentinels.sentinel(0);
+    assert_eq!(sentinel.call("ROLE"), json!(["sentinel", ["nearest", "primary"]]));
+    let info = sentinel.call("INFO").to_string();
+    let nearest =
+        format!("master0:name=nearest,status=ok,address=localhost:{},slaves=0,sentinels=3", sentinels.ports[0]);
+    assert!(info.contains("redis_mode:sentinel") && info.contains(&nearest) && !info.contains("role:"), "{info}");
+    assert_eq!(sentinel.call("SENTINEL sentinels nearest")[0][5], sentinels.sentinel_ports[1].to_string());
+    assert_eq!(sentinels.client(0).call("SENTINEL sentinels nearest")[0][5], sentinels.ports[1].to_string());
+    for command in ["GET k", "SET k v", "MULTI", "EVAL return 0", "PUBLISH news 1"] {
+        sentinel.expect_error(command, "only a Sentinel");
+    }
+    assert_eq!(sentinels.sentinel(0).call("HELLO 3")["mode"], "sentinel");
+
+    sentinel.call("PSUBSCRIBE *");
+    assert_eq!(sentinels.client(0).call("PUBLISH news 1"), 0);
+    sentinels.cluster.nodes[0].drain();
+    assert!(sentinel.reply()[2].as_str().unwrap().starts_with('+'));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_rs_fails_over_by_the_sentinel_port() {
+    let mut sentinels = Sentinels::start().await;
+    let old = sentinels.until_primary_among(&[0, 1, 2]).await;
+    let urls = sentinels.sentinel_ports.map(|port| format!("redis://127.0.0.1:{port}")).to_vec();
+    let mut client = SentinelClient::build(urls, "primary".to_owned(), None, SentinelServerType::Master).unwrap();
+    let mut write = || -> redis::RedisResult<Option<usize>> {
+        let mut connection = client.get_connection()?;
+        connection.set("key", "value")?;
+        Ok(redis::cmd("INFO").query::<redis::InfoDict>(&mut connection)?.get("causeway_node"))
+    };
+    assert_eq!(write().unwrap(), Some(old));
+    sentinels.cluster.nodes[old].crash();
+    let new = sentinels.until_primary_among(&others(old)).await;
+    assert_eq!(write().unwrap(), Some(new));
 }

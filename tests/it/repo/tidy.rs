@@ -11,9 +11,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("types", &["causality"]),
     ("replica", &["causality", "types"]),
     ("format", &["causality", "types", "replica"]),
+    ("roles", &["causality", "replica", "format"]),
     ("storage", &["causality", "types", "replica", "format"]),
     ("budget", &[]),
-    ("node", &["budget", "causality", "types", "replica", "format", "storage"]),
+    ("node", &["budget", "causality", "types", "replica", "format", "roles", "storage"]),
     ("backup", &["causality", "types", "replica", "format", "storage"]),
     ("http", &["budget", "causality", "types", "replica", "format", "storage", "node", "requests", "security", "text"]),
     (

@@ -105,5 +105,14 @@ pub(super) fn chunk_with_elements() -> TransferChunk {
 
 pub(super) fn role_report() -> RoleReport {
     let (address, demand) = (Some(ClientAddress { host: "node1".to_owned(), port: 6379 }), SentinelDemand::Primary);
-    RoleReport { node: 1, address, is_serving: true, primary: Some(1), term: 7, followers: 2, demand }
+    RoleReport {
+        node: 1,
+        address,
+        is_serving: true,
+        primary: Some(1),
+        term: 7,
+        followers: 2,
+        demand,
+        ..RoleReport::default()
+    }
 }

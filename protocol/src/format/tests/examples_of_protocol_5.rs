@@ -1,7 +1,8 @@
-//! The examples of what protocol 5 adds to metas and entries.
+//! The examples of what protocol 5 adds to metas, entries and role reports.
 
 use super::examples::dot;
 use crate::causality::{Hlc, WallMs};
+use crate::format::role::{ClientAddress, RoleReport};
 use crate::replica::Op;
 use crate::types::{Entry, KeyCause, Meta, Sibling, Siblings};
 
@@ -14,4 +15,14 @@ pub(super) fn field_with_ordinal() -> Siblings {
 pub(super) fn op_with_causes() -> Op {
     let entry = |cause| Entry { cause: Some(cause), ..Entry::new(format!("{cause:?}").into(), None, Vec::new()) };
     Op::new(dot(4, 5, 7), Hlc(99), (0..=u8::MAX).filter_map(KeyCause::of_number).map(entry).collect())
+}
+
+pub(super) fn role_report_with_peers() -> RoleReport {
+    RoleReport {
+        reached: Some(vec![0, 2]),
+        last_primary: Some(1),
+        is_read_only: Some(false),
+        sentinel: Some(ClientAddress { host: "node1".to_owned(), port: 26379 }),
+        ..super::examples_of_protocol_4::role_report()
+    }
 }

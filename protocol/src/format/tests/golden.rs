@@ -63,6 +63,7 @@ golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), o
 golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
+golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);

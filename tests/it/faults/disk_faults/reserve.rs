@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cluster::expiry::clocks::{Clocks, until_removal_ran};
-use crate::redis::client::{Client, is_error};
+use crate::redis::client::{Client, encode, is_error};
 use crate::redis::{SHORT_LOG_BYTES, cluster_with};
 use crate::support::api::send;
 use crate::support::cluster::Cluster;
@@ -101,6 +101,40 @@ impl SmallCluster {
         }
         self.cluster.until_converged().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
+async fn full_nodes_take_expiries_and_sentinel_clients() {
+    if !enter_mounts() {
+        return;
+    }
+    let advertising = |id, launch: Launch| launch.with("CAUSEWAY_REDIS_ADVERTISE", &format!("node{id}:6379"));
+    let small = SmallCluster::start([32; 3], 64, advertising).await;
+    small.client(0).call("SET string v; HSET hash a 1; INCR counter; RPUSH list a");
+    small.cluster.until_converged().await;
+    // Too little for a peer's other writes. The peers have too little for a state, too.
+    for (node, free_mib) in [(0, 46), (1, 28), (2, 28)] {
+        small.leave(node, free_mib).await;
+    }
+    let mut client = small.client(0);
+    client.expect_error("SET new v", "too little room on the disk");
+    client.expect("EXPIRE string 900; EXPIRE hash 900; EXPIRE counter 900; PEXPIRE list 900000", json!([1, 1, 1, 1]));
+    small.cluster.until_converged().await;
+    assert!(small.client(1).call("TTL hash").as_i64() > Some(0));
+
+    // The node closes connections while the role moves.
+    let ask = |command: &str| {
+        let mut client = small.client(0);
+        client.send(&encode(command));
+        client.next_reply()
+    };
+    let is_found = async || {
+        let masters = ask("SENTINEL masters")?;
+        let are_up = masters[0][9] == "master" && masters[1][9] == "master";
+        (are_up && masters[0][3] == "node0" && ask("ROLE")?[0] == "master").then_some(())
+    };
+    until(is_found, async || format!("{:?}", ask("SENTINEL masters"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,156 @@
+//! What a node tells Sentinel clients, and when it sends its own clients away.
+//!
+//! Most libraries ask a Sentinel only when they connect. So a node *dismisses* its clients, by closing their connections,
+//! when it stops naming itself. They may come back, sent by a node that has not noticed the change. So it dismisses them
+//! again a moment after the last node has stopped naming it.
+
+use super::{PeerRole, RoleView};
+use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
+use crate::replica::MonoMs;
+
+/// Time for a client that has got an address to connect.
+const CONNECT_MS: u64 = 1_000;
+
+/// Time for nodes that were cut off to choose a primary of their own, and to announce it.
+const SECESSION_MS: u64 = 3_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Directory {
+    /// This node's configured address.
+    pub own: Option<ClientAddress>,
+    /// Whether this node serves, or is read-only and none is better.
+    pub is_available: bool,
+    /// The peer that stands for `nearest` while this node is not available.
+    pub substitute: Option<ClientAddress>,
+    /// The last known primary.
+    pub primary: Option<Primary>,
+    /// The peers that have told their address, in the configured order.
+    pub peers: Vec<ListedPeer>,
+    pub demand: SentinelDemand,
+    /// Counts the moments at which this node's clients must ask a Sentinel again.
+    pub dismissals: u64,
+    /// Counts the moments at which this node must announce that it is still the primary. Some libraries believe the last
+    /// announcement of any node, also of one that has lost only its peers.
+    pub reminders: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Primary {
+    pub node: u32,
+    pub address: ClientAddress,
+    pub term: u64,
+    /// Whether it has lost the role, and no other node has taken it yet.
+    pub is_down: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedPeer {
+    pub redis: ClientAddress,
+    pub sentinel: Option<ClientAddress>,
+    pub is_down: bool,
+}
+
+/// Keeps the directory up to date.
+#[derive(Clone, Debug)]
+pub(super) struct Announcer {
+    pub(super) directory: Directory,
+    /// For each peer, whether it may send clients of `primary` here. At first, any may name this node's last process.
+    referrers: Vec<bool>,
+    /// As of the last update.
+    followers: u32,
+    dismiss_at: Option<MonoMs>,
+    remind_at: Option<MonoMs>,
+}
+
+impl Announcer {
+    pub(super) fn new(peers: usize) -> Self {
+        let directory = Directory::default();
+        Self { directory, referrers: vec![true; peers], followers: 0, dismiss_at: None, remind_at: None }
+    }
+
+    pub(super) fn update(&mut self, now: MonoMs, view: &RoleView) {
+        let is_available = view.is_available(&view.own);
+        let mut next = Directory {
+            own: view.own.address.clone(),
+            is_available,
+            substitute: if is_available { None } else { self.substitute(view) },
+            primary: self.primary(view),
+            peers: view.peers.iter().filter_map(listed).collect(),
+            demand: view.own.demand,
+            ..self.directory
+        };
+        next.dismissals += u64::from(self.must_dismiss(now, view, &next));
+        next.reminders += u64::from(self.must_remind(now, view));
+        self.directory = next;
+    }
+
+    fn must_dismiss(&mut self, now: MonoMs, view: &RoleView, next: &Directory) -> bool {
+        let before = &self.directory;
+        let has_failed = before.is_available && !next.is_available;
+        let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
+        // A node that starts learns of the demand and of a substitute at once. It has named itself to nobody.
+        let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
+        let names_itself =
+            |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);
+        let leaves_primary = next.demand >= SentinelDemand::Primary && names_itself(before) && !names_itself(next);
+
+        let has_lost_referrer = self.update_referrers(view) && next.demand >= SentinelDemand::Primary;
+        if view.own.claims() {
+            self.dismiss_at = None;
+        } else if leaves_primary || has_lost_referrer {
+            self.dismiss_at = Some(MonoMs(now.0 + CONNECT_MS));
+        }
+        let is_due = self.dismiss_at.take_if(|at| *at <= now).is_some();
+        leaves_nearest || leaves_primary || is_due
+    }
+
+    /// Returns whether a peer has stopped sending clients here.
+    fn update_referrers(&mut self, view: &RoleView) -> bool {
+        let mut has_lost_one = false;
+        for (peer, refers) in view.peers.iter().zip(&mut self.referrers) {
+            let has_referred = *refers;
+            *refers = match peer {
+                // A peer can follow a claim without this node's knowledge.
+                _ if view.own.claims() => true,
+                PeerRole::Answered { report, .. } => {
+                    // A late report of this node's claim may still win a peer that has lost its primary.
+                    let is_undecided = report.primary.is_none() && report.last_primary.is_some();
+                    report.named() == Some(view.own.node) || (has_referred && is_undecided)
+                }
+                PeerRole::Unasked | PeerRole::Away { .. } => has_referred,
+            };
+            has_lost_one |= has_referred && !*refers;
+        }
+        has_lost_one
+    }
+
+    fn must_remind(&mut self, now: MonoMs, view: &RoleView) -> bool {
+        if view.own.followers < std::mem::replace(&mut self.followers, view.own.followers) {
+            self.remind_at = Some(MonoMs(now.0 + SECESSION_MS));
+        }
+        let is_due = self.remind_at.take_if(|at| *at <= now).is_some();
+        is_due && view.own.claims() && view.has_majority(&view.own)
+    }
+
+    fn primary(&self, view: &RoleView) -> Option<Primary> {
+        match view.all_reports().find(|report| Some(report.node) == view.own.primary) {
+            Some(RoleReport { node, address: Some(address), term, .. }) => {
+                Some(Primary { node: *node, address: address.clone(), term: *term, is_down: false })
+            }
+            _ => self.directory.primary.clone().map(|last| Primary { is_down: true, ..last }),
+        }
+    }
+
+    /// Returns the available peer that answers fastest. An earlier choice stays while that peer is available.
+    fn substitute(&self, view: &RoleView) -> Option<ClientAddress> {
+        let eligible = view.answers().filter(|(report, _)| view.is_eligible(report));
+        let best = eligible.min_by_key(|(report, took)| (report.address != self.directory.substitute, *took));
+        best.and_then(|(report, _)| report.address.clone())
+    }
+}
+
+fn listed(peer: &PeerRole) -> Option<ListedPeer> {
+    let report = peer.last_report()?;
+    let is_down = matches!(peer, PeerRole::Away { .. });
+    Some(ListedPeer { redis: report.address.clone()?, sentinel: report.sentinel.clone(), is_down })
+}
