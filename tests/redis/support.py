@@ -68,8 +68,18 @@ def ask(node: Node, *arguments: str, tool: str = "redis-cli", stdin: bytes = b""
 
 
 def ask_port(port: int, *arguments: str, token: str = "") -> str:
+    """Asks again if the node closes the connection, as it does after a switch of the primary."""
     login = ["--no-auth-warning", "--pass", token] if token else []
-    return output_of("redis-cli", "-p", str(port), *login, *arguments).decode().strip()
+    command = ["redis-cli", "-p", str(port), *login, *arguments]
+
+    def answer() -> str | None:
+        result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+        if re.search("Server closed the connection|Connection reset|I/O error", result.stderr):
+            return None
+        assert (result.returncode, result.stderr) == (0, ""), result
+        return result.stdout.strip()
+
+    return until(answer)
 
 
 def primary_first(cluster: Cluster, token: str = "") -> list[Node]:

@@ -141,7 +141,8 @@ def until_all_serve() -> None:
     def serves(node: int) -> bool | None:
         with suppress(httpx.TransportError):
             if get(f"http://127.0.0.1:{8000 + node}/readyz").is_success:
-                return ask_port(COMPOSE_PORTS[node], "SENTINEL", "sentinels", "nearest").count("sentinel") == 2 or None
+                fields = ask_port(COMPOSE_PORTS[node], "SENTINEL", "sentinels", "nearest").split()
+                return fields.count("sentinel") == 2 or None
         return None
 
     for node in range(3):

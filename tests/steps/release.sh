@@ -124,6 +124,7 @@ step_redis() {
   PATH=$PATH:$(tests/valkey)
   if [ -d "$kits/apps" ]; then
     need_package node nodejs
+    need_package javac default-jdk-headless
     need_packages git php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
     need_redis_server
     need_image "$binary"
@@ -131,7 +132,7 @@ step_redis() {
     need_compose
     export CAUSEWAY_TEST_COMPOSE="${compose[*]} --project-name $COMPOSE_PROJECT_NAME"
     mkdir "$CAUSEWAY_TEST_KITS"
-    for kit in node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
+    for kit in java node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
     need_redis_apps "$kits/apps"

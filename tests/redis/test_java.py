@@ -1,0 +1,105 @@
+"""Lettuce, Jedis and Spring Data Redis as clients of `primary`, with the settings of docs/redis/failover.md."""
+
+import os
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from statistics import median
+from typing import NamedTuple, TextIO
+from zipfile import ZipFile
+
+import pytest
+
+from nodes import Cluster, Node, until
+from support import KITS, Tokens, ask_port, documented, installed_with, primary_first, running
+
+CLIENTS = ("Lettuce", "Jedis", "Spring")
+SWITCHES = 30
+
+
+class JavaClients(NamedTuple):
+    names: Sequence[str]
+    token: str
+    output: TextIO
+    errors: TextIO
+
+    def until_at(self, nodes: Sequence[Node]) -> Node:
+        """Waits until all clients write at one of these nodes, and the subscriber is there, too."""
+        self.output.read()
+        ports: dict[str, str] = {}
+
+        def meeting_place() -> Node | None:
+            ports.update(line.partition(" ")[::2] for line in self.output.read().splitlines())
+            for node in nodes:
+                if all(ports.get(name) == str(node.redis_port) for name in self.names):
+                    return node if ask_port(node.redis_port, "PUBLISH", "shop/news", "1", token=self.token) == "1" else None
+            return None
+
+        with suppress(TimeoutError):
+            return until(meeting_place)
+        pytest.fail(f"{ports}, and not one of {[node.redis_port for node in nodes]}: {self.errors.read()[-2000:]}")
+
+
+@contextmanager
+def java_clients(cluster: Cluster, token: str = "", names: Sequence[str] = CLIENTS) -> Iterator[JavaClients]:
+    settings = documented("failover.md", "Lettuce and Jedis", *(node.redis_port for node in cluster.nodes))
+    environment = os.environ | ({"TOKEN": token} if token else {})
+    command = ["java", "-XX:TieredStopAtLevel=1", "--class-path", "BOOT-INF/lib/*", "Clients.java", *names]
+    with (
+        installed_with(settings, "Clients.java") as directory,
+        ZipFile(KITS / "java/redis-kit-java.jar") as jar,
+        (directory / "output").open("w") as output,
+        (directory / "errors").open("w") as errors,
+        open(output.name) as printed,
+        open(errors.name) as logged,
+    ):
+        jar.extractall(directory)
+        with running(command, cwd=directory, env=environment, stdout=output, stderr=errors):
+            yield JavaClients(names, token, printed, logged)
+        assert "NOPERM" not in logged.read()
+
+
+def switch(cluster: Cluster, clients: JavaClients, fault: str) -> float:
+    """Takes the primary away and brings it back. Returns how long the clients took to its successor."""
+    old, *others = primary_first(cluster, clients.token)
+    clients.until_at([old])
+    began = time.monotonic()
+    if fault == "drain":
+        old.drain(True)
+    else:
+        old.kill()
+    new = clients.until_at(others)
+    seconds = time.monotonic() - began
+    if fault == "drain":
+        old.drain(False)
+    else:
+        old.start()
+    assert primary_first(cluster, clients.token)[0] == new
+    return seconds
+
+
+@pytest.mark.parametrize("nodes", ["cluster", "guarded"])
+def test_clients_end_at_the_primary(
+    nodes: str, tokens: Tokens, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster = request.getfixturevalue(nodes)
+    with java_clients(cluster, tokens.prefix if nodes == "guarded" else "") as clients:
+        for fault in ("drain", "kill"):
+            seconds = [switch(cluster, clients, fault) for _ in range(SWITCHES)]
+            with capsys.disabled():
+                print(f"\n{SWITCHES} times {fault}, {nodes}: median {median(seconds):.1f} s, most {max(seconds):.1f} s")
+
+
+def test_spring_with_read_from_follows_with_a_token_for_a_prefix(guarded: Cluster, tokens: Tokens) -> None:
+    with java_clients(guarded, tokens.prefix, [*CLIENTS, "readFrom"]) as clients:
+        for fault in ("drain", "kill"):
+            switch(guarded, clients, fault)
+
+
+def test_jedis_returns_from_a_node_that_has_lost_its_peers(cluster: Cluster) -> None:
+    primary, lonely, _ = primary_first(cluster)
+    with java_clients(cluster) as clients:
+        clients.until_at([primary])
+        with cluster.without(cluster.nodes.index(lonely)):
+            until(lambda: f"Jedis {lonely.redis_port}" in clients.output.read() or None)
+            clients.until_at([primary])
