@@ -19,7 +19,8 @@ pub use stream::BackupStream;
 
 use crate::format::FormatError;
 use crate::format::backup::{BackupHead, BackupPart, BackupReader};
-use crate::storage::OpenError;
+use crate::storage::{OpenError, has_redis_header};
+pub use crate::storage::{REDIS_FILE_REMEDY, has_redis_name};
 use crate::types::{Address, Siblings};
 
 /// The media type of a backup.
@@ -57,6 +58,9 @@ pub enum BackupError {
     /// The file is compressed with gzip.
     #[error("{path} is compressed: unpack it with gzip -d first")]
     Compressed { path: PathBuf },
+    /// The file is one of Redis, such as `dump.rdb`.
+    #[error("{path} {}", REDIS_FILE_REMEDY)]
+    OfRedis { path: PathBuf },
     /// There is already a file at this path.
     #[error("{path} is there already")]
     Exists { path: PathBuf },
@@ -74,8 +78,11 @@ pub enum BackupError {
 impl BackupError {
     /// Whether the error is about a file or directory that exists or is in use. Then nothing was changed.
     pub fn is_refusal(&self) -> bool {
-        use OpenError::{Foreign, InUse, NotEmpty};
-        matches!(self, Self::Exists { .. } | Self::Directory(Foreign { .. } | InUse { .. } | NotEmpty { .. }))
+        use OpenError::{Foreign, InUse, NotEmpty, RedisFile};
+        matches!(
+            self,
+            Self::Exists { .. } | Self::Directory(Foreign { .. } | InUse { .. } | NotEmpty { .. } | RedisFile { .. })
+        )
     }
 
     fn file(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
@@ -93,7 +100,7 @@ pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
 /// The first bytes of a gzip file.
 const GZIP: &[u8] = b"\x1f\x8b";
 
-/// Passes a file to `take`, block by block. Refuses a file that is compressed with gzip.
+/// Passes a file to `take`, block by block. Refuses a file of gzip or of Redis.
 pub fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), BackupError> {
     let mut file = File::open(path).map_err(BackupError::file(path))?;
     let mut block = vec![0; BLOCK_BYTES];
@@ -101,10 +108,16 @@ pub fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupE
     loop {
         match file.read(&mut block) {
             Ok(0) => return Ok(()),
-            Ok(read) if std::mem::take(&mut is_first) && block[..read].starts_with(GZIP) => {
+            Ok(read) if is_first && block[..read].starts_with(GZIP) => {
                 return Err(BackupError::Compressed { path: path.to_owned() });
             }
-            Ok(read) => take(&block[..read])?,
+            Ok(read) if is_first && has_redis_header(&block[..read]) => {
+                return Err(BackupError::OfRedis { path: path.to_owned() });
+            }
+            Ok(read) => {
+                is_first = false;
+                take(&block[..read])?;
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(BackupError::file(path)(error)),
         }

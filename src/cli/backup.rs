@@ -217,7 +217,9 @@ fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
 impl From<BackupError> for CliError {
     fn from(error: BackupError) -> Self {
         match error {
-            BackupError::Damaged { .. } | BackupError::Compressed { .. } => Self::Negative(error.to_string()),
+            BackupError::Damaged { .. } | BackupError::Compressed { .. } | BackupError::OfRedis { .. } => {
+                Self::Negative(error.to_string())
+            }
             BackupError::Exists { .. } => Self::Usage(error.to_string()),
             BackupError::File { path, source } => Self::File { path, source },
             BackupError::Directory(_) if error.is_refusal() => Self::Usage(error.to_string()),

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::StoreIdentity;
+use super::{REDIS_FILE_REMEDY, StoreIdentity};
 use crate::replica::{InvalidState, Unreadable};
 
 /// A failed operation of a store. Nothing changed, except after a failed commit.
@@ -49,6 +49,9 @@ pub enum OpenError {
     /// It is not empty, and holds no causeway data.
     #[error("{path} is not empty and holds no causeway data: move {name} out of it, or choose another directory")]
     Foreign { path: PathBuf, name: PathBuf },
+    /// It holds a file of Redis, and no causeway data.
+    #[error("move {file} out of the data directory. It {}", REDIS_FILE_REMEDY)]
+    RedisFile { file: PathBuf },
     /// A backup can't be restored there, because it holds data.
     #[error("{path} holds data already; a backup is restored into an empty directory")]
     NotEmpty { path: PathBuf },

@@ -14,6 +14,7 @@ mod error;
 mod files;
 mod holds;
 mod oplog;
+mod redis_files;
 
 pub use batch::CommitBatch;
 pub use damage::Damage;
@@ -21,6 +22,7 @@ pub use disk::{CountedKeys, DirectoryBuilder, DiskOptions, DiskStorage, StateBui
 pub use error::{OpenError, StorageError};
 
 pub use holds::Hold as LogHold;
+pub use redis_files::{REDIS_FILE_REMEDY, has_redis_header, has_redis_name};
 
 pub use crate::replica::PeerState;
 

@@ -16,7 +16,9 @@ use super::STORE;
 use crate::format::FormatError;
 use crate::format::identity::{self, StoredIdentity};
 use crate::storage::files::{self, FileResult};
-use crate::storage::{DiskSpace, LogId, OpenError, StorageError, StoreIdentity, StoredVersions};
+use crate::storage::{
+    DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, StoredVersions, has_redis_name,
+};
 use crate::types::MinProtocol;
 
 /// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
@@ -67,6 +69,9 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
     let stored = match check(path, identity)? {
         Some(found) => {
             remove_restored(path).map_err(|error| io_error(path, error))?;
+            if let Some(file) = redis_file(path) {
+                tracing::warn!("{} is ignored. It {REDIS_FILE_REMEDY}", file.display());
+            }
             found
         }
         None => begin(path, identity).map_err(|error| io_error(path, error))?,
@@ -218,10 +223,17 @@ fn check_empty(path: &Path) -> Result<(), OpenError> {
     let foreign = names.iter().find(|name| !restored.iter().chain(&IGNORED_NAMES).any(|known| name == known));
     match foreign {
         _ if has(IDENTITY) => Err(OpenError::NotEmpty { path }),
-        Some(name) => Err(OpenError::Foreign { path, name: name.into() }),
+        Some(name) => match redis_file(&path) {
+            Some(file) => Err(OpenError::RedisFile { file }),
+            None => Err(OpenError::Foreign { path, name: name.into() }),
+        },
         None if has(RESTORING) => Err(OpenError::Restoring { path }),
         None => Ok(()),
     }
+}
+
+fn redis_file(directory: &Path) -> Option<PathBuf> {
+    files::entries(directory).ok()?.iter().map(fs::DirEntry::path).find(|path| has_redis_name(path))
 }
 
 fn lock(path: &Path) -> Result<File, OpenError> {
