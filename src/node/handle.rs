@@ -168,6 +168,7 @@ impl NodeHandle {
 
     /// Passes on a peer's answer to a [`SendOrder`](crate::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
+        self.shared.peers.boots.note_answer(link, answer.receiver.boot);
         self.feed(Input::Answered { link, carried, answer });
     }
 

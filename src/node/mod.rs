@@ -12,6 +12,7 @@
 
 mod accept_times;
 mod admission;
+mod boots;
 mod catch_up;
 mod command;
 mod committer;
@@ -45,6 +46,7 @@ mod writers;
 
 pub use crate::format::role::{ClientAddress, SentinelDemand};
 pub use admission::{AdmissionLimit, Overloaded, Permit};
+pub use boots::BootId;
 pub use catch_up::CatchUp;
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::boots::KnownBoots;
 use super::handle::NodeHandle;
 use super::inspector::Inspector;
 use crate::causality::Dot;
@@ -68,13 +69,15 @@ pub(super) struct PeerReports {
     own: Mutex<Option<OwnReport>>,
     /// Why the last attempt to reach each peer failed, in a sentence.
     failures: Vec<Mutex<Option<String>>>,
+    pub(super) boots: KnownBoots,
 }
 
 impl PeerReports {
-    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>) -> Self {
+    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>, own_boot: u64) -> Self {
         let slots = Mutex::new(vec![PeerSlot::default(); report_requests.len()]);
         Self {
             failures: report_requests.iter().map(|_| Mutex::default()).collect(),
+            boots: KnownBoots::new(own_boot, report_requests.len()),
             report_requests,
             slots,
             own: Mutex::default(),

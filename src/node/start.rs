@@ -128,7 +128,7 @@ pub fn start(
         history,
         transfers,
         transfer_receiver,
-        peers: PeerReports::new(request_senders),
+        peers: PeerReports::new(request_senders, seed.boot),
         sink,
         events,
         waiters,

@@ -5,6 +5,7 @@ use std::fmt::{Display, Write};
 
 use super::server::REDIS_VERSION;
 use super::{COMMANDS, replication};
+use crate::node::NodeHandle;
 use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::pubsub::Topic;
@@ -83,6 +84,7 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     text.field("server_name", "causeway");
     text.field("causeway_version", env!("CARGO_PKG_VERSION"));
     text.field("causeway_node", server.node.members().own);
+    membership(&server.node, text);
     let system = rustix::system::uname();
     let os = [system.sysname(), system.release(), system.machine()].map(|part| part.to_string_lossy());
     text.status("os", os.join(" "));
@@ -93,6 +95,28 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     text.field("server_time_usec", keys.now().0 * 1_000);
     text.field("uptime_in_seconds", uptime);
     text.field("uptime_in_days", uptime / (24 * 60 * 60));
+}
+
+/// Adds the fields by which `causeway copy` recognizes two nodes of one cluster, and a node that may lack writes.
+fn membership(node: &NodeHandle, text: &mut InfoText) {
+    let links = &node.view().links;
+    let peers = links.iter().zip(node.peer_boots());
+    let peers: Vec<_> = peers.map(|(link, boot)| format!("{}={}", or_unknown(link.node), or_unknown(boot))).collect();
+    let sync = if node.expects_older_writes() {
+        "behind"
+    } else if !links.is_empty() && links.iter().all(|link| link.away_since.is_some()) {
+        "cut-off"
+    } else {
+        "ok"
+    };
+    text.field("causeway_cluster", &node.members().cluster);
+    text.field("causeway_boot", node.boot());
+    text.field("causeway_peers", peers.join(","));
+    text.field("causeway_sync", sync);
+}
+
+fn or_unknown(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 
 fn clients(Call { server, .. }: &Call, text: &mut InfoText) {
