@@ -110,7 +110,7 @@ impl NodeClient {
 }
 
 /// Returns the token that the environment sets, if there is one.
-fn token() -> Result<Option<String>, CliError> {
+pub(super) fn token() -> Result<Option<String>, CliError> {
     let variable = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
     match (variable("CAUSEWAY_TOKEN"), variable("CAUSEWAY_TOKEN_FILE")) {
         (Some(token), _) => Ok(Some(token.into_string().unwrap_or_default())),

@@ -1,53 +1,119 @@
-//! Redis URLs. No message quotes one, because it may contain a password.
+//! Redis URLs, as redis-cli and libraries read them. No message quotes one, because it may contain a password.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
+use crate::backup::{REDIS_FILE_REMEDY, has_redis_name};
 use crate::cli::failure::CliError;
 use crate::text;
 
+const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 6379;
 
+#[derive(Default)]
 pub(super) struct ServerAddress {
     /// A name or an IP address, without brackets.
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) is_tls: bool,
-    /// The arguments of `AUTH`: none, a password, or a user and a password.
-    pub(super) credentials: Vec<Vec<u8>>,
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) password: Option<Vec<u8>>,
     pub(super) database: Option<u64>,
+    /// The only authorities that may certify this server.
+    pub(super) ca_file: Option<PathBuf>,
 }
 
 impl ServerAddress {
-    /// `argument` is the name of the URL in messages.
-    pub(super) fn parse(argument: &str, url: &str, password_file: Option<&Path>) -> Result<Self, CliError> {
-        let wrong = |why: &str| {
-            CliError::Usage(format!(
+    /// `argument` is the name of the URL in messages. The files override the URL.
+    pub(super) fn parse(
+        argument: &str,
+        url: &str,
+        password_file: Option<&Path>,
+        ca_file: Option<&Path>,
+    ) -> Result<Self, CliError> {
+        let url = url.trim_start_matches('\u{feff}').trim().trim_matches(['"', '\'']);
+        let password = password_file.map(read_password).transpose()?;
+        let mut address = Self::from_url(url, password).map_err(|why| match has_redis_name(Path::new(url)) {
+            true => CliError::Usage(format!("{argument} {REDIS_FILE_REMEDY}")),
+            false => CliError::Usage(format!(
                 "{argument} is not a Redis URL: {why} (expected redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE] or \
-                 rediss://; in a password, write / ? # as %2F %3F %23)"
-            ))
-        };
-        let url = Url::parse(url.trim().trim_matches(['"', '\''])).map_err(|error| wrong(&error.to_string()))?;
-        let is_tls = match url.scheme() {
+                 rediss://; in a password, write ? as %3F)"
+            )),
+        })?;
+        address.ca_file = ca_file.map(Path::to_owned).or(address.ca_file);
+        if address.ca_file.is_some() && !address.is_tls {
+            return Err(CliError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
+        }
+        Ok(address)
+    }
+
+    fn from_url(url: &str, password: Option<Vec<u8>>) -> Result<Self, String> {
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let is_tls = match &*scheme.to_ascii_lowercase() {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
-            _ => return Err(wrong("it does not begin with redis:// or rediss://")),
+            _ => return Err("it does not begin with redis:// or rediss://".into()),
         };
-        if url.query().is_some() || url.fragment().is_some() {
-            return Err(wrong("it has a query or a fragment"));
+        let mut address = Self { is_tls, password, ..Self::default() };
+        let (credentials, server) = split_credentials(rest);
+        let (user, password) = match credentials.split_once(':') {
+            Some(both) => both,
+            None if address.password.is_some() => (credentials, ""),
+            // Like redis-cli, this takes a lone word for the password.
+            None => ("", credentials),
+        };
+        address.user = non_empty(percent_decode_str(user).collect());
+        address.password = address.password.or_else(|| non_empty(percent_decode_str(password).collect()));
+
+        let default_host = if server.starts_with([':', '/']) { DEFAULT_HOST } else { "" };
+        let url = Url::parse(&format!("redis://{default_host}{server}")).map_err(|error| error.to_string())?;
+        address.host = url.host_str().ok_or("it has no host")?.trim_matches(['[', ']']).into();
+        address.port = url.port().unwrap_or(DEFAULT_PORT);
+        address.set_database(url.path().trim_matches('/'))?;
+        for (name, value) in url.query_pairs().filter(|(_, value)| !value.is_empty()) {
+            address.set_parameter(&name.to_ascii_lowercase(), &value)?;
         }
-        let host = url.host_str().ok_or_else(|| wrong("it has no host"))?.trim_matches(['[', ']']).to_owned();
-        let database = Some(url.path().trim_matches('/')).filter(|path| !path.is_empty());
-        let database = database.map(str::parse).transpose().map_err(|_| wrong("its path is not a number"))?;
-        let decoded = |part: &str| Some(percent_decode_str(part).collect::<Vec<u8>>()).filter(|part| !part.is_empty());
-        let password = password_file.map(read_password).transpose()?.or_else(|| url.password().and_then(decoded));
-        // Like redis-cli, this takes a lone word before the `@` for the password.
-        let credentials = decoded(url.username()).into_iter().chain(password).collect();
-        Ok(Self { host, port: url.port().unwrap_or(DEFAULT_PORT), is_tls, credentials, database })
+        Ok(address)
     }
+
+    fn set_parameter(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
+        match name {
+            "db" | "database" => self.set_database(value)?,
+            "username" | "user" if self.user.is_none() => self.user = Some(value.into()),
+            "password" if self.password.is_none() => self.password = Some(value.into()),
+            "ssl" | "tls" => self.is_tls |= !["false", "no", "0"].contains(&&*value.to_ascii_lowercase()),
+            "ssl_ca_certs" => self.ca_file = Some(value.into()),
+            "host" | "port" | "path" => return Err("its query names a server"),
+            // Each library has its own parameters for timeouts, pools and the like.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn set_database(&mut self, text: &str) -> Result<(), &'static str> {
+        if text.is_empty() {
+            return Ok(());
+        }
+        let index = text.parse().map_err(|_| "its database is not a number")?;
+        match self.database.replace(index) {
+            Some(other) if other != index => Err("it names two databases"),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Splits at the last `@` before the query. redis-cli allows `/`, `?` and `#` in a password, so only `?name=` begins one.
+fn split_credentials(text: &str) -> (&str, &str) {
+    let begins_query = |at: &usize| text[*at..].split('@').next().is_some_and(|part| part.contains('='));
+    let query = text.match_indices('?').map(|(at, _)| at).find(begins_query).unwrap_or(text.len());
+    text[..query].rfind('@').map_or(("", text), |at| (&text[..at], &text[at + 1..]))
+}
+
+fn non_empty(bytes: Vec<u8>) -> Option<Vec<u8>> {
+    (!bytes.is_empty()).then_some(bytes)
 }
 
 fn read_password(path: &Path) -> Result<Vec<u8>, CliError> {
@@ -72,26 +138,38 @@ mod tests {
     #[test]
     fn urls_are_read_as_redis_tools_read_them() {
         let cases = [
-            ("redis://old", "old:6379", false, &[][..], None),
-            (" 'REDISS://:p%2Fw@old:6380/' ", "old:6380", true, &["p/w"], None),
-            ("redis://shop:p@w@[::1]:1/15", "[::1]:1", false, &["shop", "p@w"], Some(15)),
-            ("valkeys://pw@10.0.0.1/0", "10.0.0.1:6379", true, &["pw"], Some(0)),
-            ("redis://:@old", "old:6379", false, &[], None),
-            ("redis://:a:b@old\r\n", "old:6379", false, &["a:b"], None),
+            ("redis://old", "old:6379", false, ["", ""], None),
+            (" 'REDISS://:p%2Fw@old:6380/' ", "old:6380", true, ["", "p/w"], None),
+            ("redis://shop:p@w@[::1]:1/15", "[::1]:1", false, ["shop", "p@w"], Some(15)),
+            ("valkeys://pw@10.0.0.1/0", "10.0.0.1:6379", true, ["", "pw"], Some(0)),
+            ("redis://:@old", "old:6379", false, ["", ""], None),
+            ("\u{feff}redis://:a:b@old\r\n", "old:6379", false, ["", "a:b"], None),
+            ("redis://default:@old", "old:6379", false, ["default", ""], None),
+            ("redis://a:1/+=?#@old?db=2", "old:6379", false, ["a", "1/+=?#"], Some(2)),
+            ("redis://:6380", "127.0.0.1:6380", false, ["", ""], None),
+            ("redis:///3?database=3&ssl=False", "127.0.0.1:6379", false, ["", ""], Some(3)),
+            ("redis://old?username=a&password=p@w&ssl=true", "old:6379", true, ["a", "p@w"], None),
+            ("rediss://:pw@old/?timeout=5s&password=x&tls=0#insecure", "old:6379", true, ["", "pw"], None),
         ];
         for (url, shown, is_tls, credentials, database) in cases {
-            let address = ServerAddress::parse("FROM", url, None).unwrap();
+            let address = ServerAddress::parse("FROM", url, None, None).unwrap();
             assert_eq!((&*address.to_string(), address.is_tls, address.database), (shown, is_tls, database));
-            assert_eq!(address.credentials, credentials.iter().map(|word: &&str| word.as_bytes()).collect::<Vec<_>>());
+            assert_eq!([address.user, address.password], credentials.map(|word| non_empty(word.into())), "{url}");
         }
     }
 
     #[test]
     fn wrong_url_is_refused_without_its_password() {
-        for url in
-            ["old:6379", "http://:hush@old", "redis://:hush/1@old", "redis://a:1#hush@old", "redis://:hush@old/a"]
-        {
-            let message = ServerAddress::parse("TO", url, None).err().unwrap().to_string();
+        for url in [
+            "old:6379",
+            "redis://",
+            "http://:hush@old",
+            "redis://:hush?a=b@old",
+            "redis://:hush@old/a",
+            "redis://old/1?db=2&password=hush",
+            "redis:///?host=old",
+        ] {
+            let message = ServerAddress::parse("TO", url, None, None).err().unwrap().to_string();
             assert!(message.starts_with("TO is not a Redis URL") && !message.contains("hush"), "{message}");
         }
     }

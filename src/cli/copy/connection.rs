@@ -2,23 +2,15 @@
 //! exceeds a budget.
 
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
 use crate::cli::failure::CliError;
-use crate::cli::nodes::{read_authorities, tls_config};
 use crate::cli::output::shown_bytes;
-use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The usual budget for the replies of a pipeline.
@@ -76,43 +68,19 @@ pub(super) struct RedisClient {
     writer: Box<dyn AsyncWrite + Unpin>,
     /// The size of the replies of the last pipeline, including the skipped ones.
     pub(super) reply_bytes: usize,
-    has_answered: bool,
+    /// The likely cause if the first command gets no answer.
+    first_hint: &'static str,
 }
 
 impl RedisClient {
-    pub(super) async fn connect(
-        address: &ServerAddress,
-        ca_file: Option<&Path>,
-        identity: Option<&CertifiedIdentity>,
-    ) -> Result<Self, CliError> {
-        if ca_file.is_some() && !address.is_tls {
-            return Err(CliError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
-        }
-        let tls = address.is_tls.then(|| tls_connector(ca_file, identity)).transpose()?;
-        let greeted = async {
-            let mut client = Self::open(address, tls).await.map_err(|error| failed(address, error))?;
-            let auth = std::iter::once(&b"AUTH"[..]).chain(address.credentials.iter().map(Vec::as_slice));
-            client.require(&if address.credentials.is_empty() { vec![&b"PING"[..]] } else { auth.collect() }).await?;
-            Ok(client)
-        };
-        let silent = |_| Err(failed(address, format_args!("no answer within {CONNECT_TIMEOUT:?}")));
-        timeout(CONNECT_TIMEOUT, greeted).await.unwrap_or_else(silent)
-    }
-
-    async fn open(address: &ServerAddress, tls: Option<TlsConnector>) -> io::Result<Self> {
-        let stream = TcpStream::connect((&*address.host, address.port)).await?;
-        stream.set_nodelay(true)?;
-        let Some(tls) = tls else { return Ok(Self::over(address, stream)) };
-        let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-        let hint = "does the port speak TLS, and does --from-ca-file or --to-ca-file name its authority?";
-        let stream = tls.connect(name, stream).await.map_err(|error| io::Error::other(format!("{error}; {hint}")))?;
-        Ok(Self::over(address, stream))
-    }
-
-    fn over(address: &ServerAddress, stream: impl AsyncRead + AsyncWrite + 'static) -> Self {
+    pub(super) fn over(address: &ServerAddress, stream: impl AsyncRead + AsyncWrite + 'static) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         let reader = BufReader::with_capacity(64 << 10, Box::new(reader) as Box<dyn AsyncRead + Unpin>);
-        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, has_answered: false }
+        let first_hint = match address.is_tls {
+            true => "; if it asks for a client certificate, use --cert-file and --key-file",
+            false => "; if its port speaks TLS, use rediss://",
+        };
+        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, first_hint }
     }
 
     /// Sends one command that must succeed.
@@ -121,8 +89,7 @@ impl RedisClient {
         reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
     }
 
-    /// Sends one command about a key that need not exist. A master of a Redis Cluster may not have its slot, and then
-    /// the reply is empty.
+    /// Sends one command that may fail. If a master of a Redis Cluster lacks the slot of its key, the reply is empty.
     pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         let reply = self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0);
         Ok(reply.or_else(|why| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) }))
@@ -143,7 +110,7 @@ impl RedisClient {
     }
 
     async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
-        let Self { name, reader, writer, reply_bytes, has_answered } = self;
+        let Self { name, reader, writer, reply_bytes, first_hint } = self;
         // A server may stop reading until its replies are read, so both happen at once.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
@@ -158,7 +125,7 @@ impl RedisClient {
             Ok(replies)
         };
         let exchanged = timeout(PIPELINE_TIMEOUT, async { tokio::try_join!(send, receive) }).await;
-        let hint = if std::mem::replace(has_answered, true) { "" } else { "; if its port speaks TLS, use rediss://" };
+        let hint = std::mem::take(first_hint);
         match exchanged {
             Ok(Ok(((), replies))) => Ok(replies),
             Ok(Err(error)) => Err(failed(name, format_args!("{error}{hint}"))),
@@ -167,19 +134,12 @@ impl RedisClient {
     }
 }
 
-fn has_code(error: &str, codes: &[&str]) -> bool {
+pub(super) fn has_code(error: &str, codes: &[&str]) -> bool {
     error.split(' ').next().is_some_and(|code| codes.contains(&code))
 }
 
-fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CliError {
+pub(super) fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display) -> CliError {
     CliError::Failed(format!("{server}: {why}"))
-}
-
-fn tls_connector(ca_file: Option<&Path>, identity: Option<&CertifiedIdentity>) -> Result<TlsConnector, CliError> {
-    let authorities = ca_file.map_or_else(|| Ok(TrustedAuthorities::of_system()), read_authorities)?;
-    let mut config = tls_config(ServerTrust::Authorities(Some(&authorities)), identity)?;
-    config.alpn_protocols.clear();
-    Ok(Arc::new(config).into())
 }
 
 /// Returns a reply and its size in memory. A reply of more than `room` is skipped.

@@ -5,17 +5,24 @@
 
 mod address;
 mod connection;
+mod info;
+mod login;
 mod pages;
 mod progress;
+mod separation;
+mod source;
 mod transfer;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use self::address::ServerAddress;
-use self::connection::{Commands, RedisClient};
+use self::info::ServerInfo;
+use self::login::SharedTls;
 use self::progress::Progress;
+use self::separation::Kinship;
+use self::source::Database;
 use self::transfer::Transfer;
 use super::failure::CliError;
 use super::nodes::{read_pem, unusable};
@@ -29,16 +36,21 @@ pub struct CopyArgs {
     from: String,
     /// The target, in the same form; without a database, each key keeps its own
     to: String,
-    /// A file with the password of the source, which keeps it out of the list of processes
+    /// A file with the password of the source, which keeps it out of the list of processes [default: CAUSEWAY_TOKEN or
+    /// CAUSEWAY_TOKEN_FILE, if the server demands a password]
     #[arg(long, value_name = "FILE")]
     from_password_file: Option<PathBuf>,
-    /// A file with the password or the token for the target
+    /// A file with the password or the token for the target [default: the same variables]
     #[arg(long, value_name = "FILE")]
     to_password_file: Option<PathBuf>,
-    /// A PEM file with the authorities that certify the source [default: those of the system]
+    /// A PEM file with authorities that may certify either side, in addition to those of the system
+    #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
+    // A text and not a path, since an empty variable counts as not set.
+    ca_file: Option<String>,
+    /// A PEM file with the only authorities that may certify the source
     #[arg(long, value_name = "FILE")]
     from_ca_file: Option<PathBuf>,
-    /// A PEM file with the authorities that certify the target [default: those of the system]
+    /// A PEM file with the only authorities that may certify the target
     #[arg(long, value_name = "FILE")]
     to_ca_file: Option<PathBuf>,
     /// A PEM file with a certificate, for a server that asks its clients for one
@@ -49,35 +61,60 @@ pub struct CopyArgs {
     key_file: Option<PathBuf>,
 }
 
-/// A database of the source that has keys.
-struct Database {
-    index: u64,
-    keys: u64,
-    /// How many hashes have fields with an expiry of their own.
-    with_field_expiry: u64,
-}
-
 pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
-    let from = ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref())?;
-    let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref())?;
+    let from =
+        ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref(), copy.from_ca_file.as_deref())?;
+    let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref(), copy.to_ca_file.as_deref())?;
     if from.database.is_none() && to.database.is_some() {
         return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
     }
-    let identity = identity(copy)?;
-    let mut source = RedisClient::connect(&from, copy.from_ca_file.as_deref(), identity.as_ref()).await?;
-    let target = RedisClient::connect(&to, copy.to_ca_file.as_deref(), identity.as_ref()).await?;
-    let mut databases = databases(&mut source, from.database.unwrap_or(0)).await?;
-    databases.retain(|database| from.database.is_none_or(|index| database.index == index));
+    let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(Path::new);
+    let tls = SharedTls { ca_file, identity: identity(copy)? };
+    let mut source = login::connect(&from, &tls).await?;
+    let mut target = login::connect(&to, &tls).await?;
+    let source_info = ServerInfo::of_source(&mut source).await?;
+    let target_info = ServerInfo::of_target(&mut target).await?;
+    refuse_sentinel("FROM", &source_info)?;
+    refuse_sentinel("TO", &target_info)?;
+    let changes_database = to.database.is_some() && to.database != from.database;
+    let kinship = if changes_database { Kinship::Unrelated } else { Kinship::of(&source_info, &target_info) };
+    if source_info.has("cluster_enabled", "1") {
+        source::note_other_masters(&mut source).await?;
+    }
+
+    let databases = source::databases(&mut source, from.database).await?;
     let progress = Progress::new(databases.iter().map(|database| database.keys).sum());
     let mut transfer = Transfer::new(source, target, progress).await?;
+    copy_databases(&mut transfer, databases, to.database, kinship).await?;
+    let final_info = ServerInfo::of_source(&mut transfer.source).await?;
+    if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
+        transfer.progress.leave_out("any writes that FROM has missed", why)?;
+    }
+    transfer.progress.finish()
+}
+
+fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {
+    // The second name is that of Valkey.
+    if info.has("redis_mode", "sentinel") || info.has("server_mode", "sentinel") {
+        return Err(CliError::Failed(format!("{argument} is a Sentinel, which has no keys: name its master instead")));
+    }
+    Ok(())
+}
+
+async fn copy_databases(
+    transfer: &mut Transfer,
+    databases: Vec<Database>,
+    target_database: Option<u64>,
+    kinship: Kinship,
+) -> Result<(), CliError> {
     let mut has_checked = false;
     for Database { index, keys, with_field_expiry } in databases {
-        if let Err(why) = transfer.select(index, to.database.unwrap_or(index)).await? {
+        if let Err(why) = transfer.select(index, target_database.unwrap_or(index)).await? {
             transfer.progress.leave_out(&format!("database {index} with {}", counted(keys, "key")), &why)?;
             continue;
         }
         if !std::mem::replace(&mut has_checked, true) {
-            check_separate(&mut transfer).await?;
+            separation::check(kinship, &mut transfer.source, &mut transfer.target).await?;
         }
         transfer.copy_database().await?;
         if with_field_expiry > 0 {
@@ -87,44 +124,11 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
                 .leave_out(&what, &format!("copied {} without them", counted(with_field_expiry, "key")))?;
         }
     }
-    transfer.progress.finish()
+    Ok(())
 }
 
 fn identity(copy: &CopyArgs) -> Result<Option<CertifiedIdentity>, CliError> {
     let Some((certificate, key)) = copy.cert_file.as_ref().zip(copy.key_file.as_ref()) else { return Ok(None) };
     let identity = CertifiedIdentity::parse(&read_pem(certificate)?, &read_pem(key)?);
     identity.map(Some).map_err(|why| unusable(if why[0].is_of_key() { key } else { certificate }, &why[0]))
-}
-
-/// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
-async fn databases(source: &mut RedisClient, first: u64) -> Result<Vec<Database>, CliError> {
-    // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
-    // waits for the first, and fails without the second.
-    source.require(&[b"SELECT", first.to_string().as_bytes()]).await?;
-    source.require(&[b"DBSIZE"]).await?;
-    let info = source.require(&[b"INFO", b"keyspace"]).await?.concat();
-    let database = |line: &str| {
-        let (index, fields) = line.strip_prefix("db")?.split_once(':')?;
-        let field =
-            |name| fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
-        // The first name is that of Redis, the second that of Valkey.
-        let with_field_expiry = field("subexpiry").or_else(|| field("keys_with_volatile_items")).unwrap_or(0);
-        Some(Database { index: index.parse().ok()?, keys: field("keys")?, with_field_expiry })
-    };
-    Ok(String::from_utf8_lossy(&info).lines().filter_map(database).collect())
-}
-
-/// Writes a key to the target, and looks for it at the source. If both hold the same data, as two nodes of a cluster do,
-/// replacing a large collection would delete it before it is read.
-async fn check_separate(Transfer { source, target, .. }: &mut Transfer) -> Result<(), CliError> {
-    let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
-    target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
-    // Gives the key half a second to reach all replicas.
-    target.call(Commands::of(&[b"WAIT", b"1000", b"500"])).await?;
-    let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
-    target.require(&[b"DEL", key.as_bytes()]).await?;
-    match found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
-        true => Err(CliError::Usage("FROM and TO hold the same data: a write to TO appears at FROM".to_owned())),
-        false => Ok(()),
-    }
 }

@@ -113,6 +113,13 @@ impl TrustedAuthorities {
         roots.add_parsable_certificates(certificates.clone());
         Self { certificates, roots: roots.into() }
     }
+
+    /// Returns the authorities of both.
+    pub fn and(mut self, other: Self) -> Self {
+        std::sync::Arc::make_mut(&mut self.roots).roots.extend_from_slice(&other.roots.roots);
+        self.certificates.extend(other.certificates);
+        self
+    }
 }
 
 /// Returns the certificates in a file in PEM, at least one.

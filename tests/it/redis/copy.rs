@@ -1,5 +1,10 @@
 //! `causeway copy`, between nodes and a real Redis. `bench copy` does the same with a million keys.
 
+mod clusters;
+mod dumps;
+mod logins;
+mod sources;
+
 use std::fs;
 use std::process::Command;
 
@@ -8,11 +13,13 @@ use tempfile::TempDir;
 
 use super::access::{client_with, node_with};
 use super::client::{BINARY, Client, EMPTY};
+use super::info::info;
 use super::server::RealRedis;
 use super::{RedisNode, cluster, expect_everywhere};
 use crate::operations::commands::Run;
 use crate::repo::readme::lines_to_type;
 use crate::support::authority::{Authority, TlsFiles};
+use crate::support::cluster::Cluster;
 use crate::support::process::causeway;
 use crate::support::tokens::{self, issue};
 use crate::support::{free_ports, until};
@@ -34,6 +41,21 @@ fn copy_with(arguments: &[&str]) -> Run {
 
 fn copy(from: u16, to: u16) -> Run {
     copy_with(&[&url(from), &url(to)])
+}
+
+async fn until_info(port: u16, field: &str, holds: fn(&str) -> bool) {
+    let value = || info(&mut Client::connect(port), "INFO")[field].clone();
+    until(async || holds(&value()).then_some(()), async || format!("{field} is {}", value())).await;
+}
+
+/// Starts three nodes, and waits until each has answers from both peers.
+async fn linked_cluster() -> (Cluster, [u16; 3]) {
+    let (cluster, ports) = cluster(&[]).await;
+    for port in ports {
+        until_info(port, "causeway_peers", |peers| !peers.contains('?')).await;
+        until_info(port, "causeway_sync", |sync| sync == "ok").await;
+    }
+    (cluster, ports)
 }
 
 /// Writes small and large keys of each type, and returns how many.
@@ -166,7 +188,8 @@ async fn master_of_a_redis_cluster_is_a_source() {
     master.client().call(&format!("CLUSTER ADDSLOTS 3300; CLUSTER MEET 127.0.0.1 {} {other_bus}", other.port));
     let written = async || (master.client().pipeline(&format!("SET b v PXAT {END}")) == ["+OK"]).then_some(());
     until(written, async || "the cluster does not form".into()).await;
-    copy(master.port, node.port).printed();
+    let Run { code, err, .. } = copy(master.port, node.port);
+    assert!(code == Some(0) && err.ends_with(&format!("each other master, too: 127.0.0.1:{}\n", other.port)), "{err}");
     node.client().expect("KEYS *; PEXPIRETIME b", json!([["b"], END]));
 }
 
@@ -183,7 +206,7 @@ async fn source_that_hides_keys_is_no_empty_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_within_one_cluster_needs_another_database() {
-    let (cluster, ports) = cluster(&[]).await;
+    let (cluster, ports) = linked_cluster().await;
     Client::connect(ports[0]).call("RPUSH list a b; SELECT 1; SET other v");
     assert!(copy(ports[0], ports[0]).failed(2).contains("hold the same data"));
     let [from, to] = [0, 1].map(|node| url(ports[node]));
@@ -193,6 +216,7 @@ async fn copy_within_one_cluster_needs_another_database() {
     expect_everywhere(&cluster, ports, "KEYS *; SELECT 2; KEYS *; LRANGE list 0 -1", replies).await;
 
     cluster.nodes[1].drain();
+    copy_with(&[&format!("{to}/0"), &format!("{from}/4")]).printed();
     assert!(copy_with(&[&format!("{from}/0"), &format!("{to}/3")]).failed(3).contains("READONLY"));
     assert!(copy(free_ports::<1>()[0], ports[0]).failed(3).contains("refused"));
     assert!(copy(cluster.launches[0].port, ports[0]).failed(3).contains("does not speak the Redis protocol"));
@@ -201,7 +225,7 @@ async fn copy_within_one_cluster_needs_another_database() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-server 7.0, and util-linux's script"]
 async fn the_page_moves_a_redis_in_and_back() {
-    let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, cluster(&[]).await);
+    let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, linked_cluster().await);
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
     let (before, http) = (contents(&redis), cluster.launches.iter().map(|launch| launch.port.to_string()));
     let nodes = http.collect::<Vec<_>>().join(",");

@@ -1,0 +1,48 @@
+//! The reply of `INFO`.
+
+use super::connection::{Commands, RedisClient};
+use crate::cli::failure::CliError;
+
+pub(super) struct ServerInfo(String);
+
+impl ServerInfo {
+    pub(super) fn new(reply: &[u8]) -> Self {
+        Self(String::from_utf8_lossy(reply).into_owned())
+    }
+
+    pub(super) async fn of_source(source: &mut RedisClient) -> Result<Self, CliError> {
+        Ok(Self::new(&source.require(&[b"INFO"]).await?.concat()))
+    }
+
+    /// A target may refuse the command, and then has no fields.
+    pub(super) async fn of_target(target: &mut RedisClient) -> Result<Self, CliError> {
+        let reply = target.call(Commands::of(&[b"INFO"])).await?.remove(0);
+        Ok(Self::new(&reply.unwrap_or_default().concat()))
+    }
+
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.lines().filter_map(|line| line.split_once(':'))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.fields().find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
+
+    pub(super) fn has(&self, name: &str, value: &str) -> bool {
+        self.get(name) == Some(value)
+    }
+
+    pub(super) fn is_node(&self) -> bool {
+        self.has("server_name", "causeway")
+    }
+
+    /// Whether this is a replica of a Redis. A node that takes no writes only calls itself one.
+    pub(super) fn is_replica(&self) -> bool {
+        !self.is_node() && self.get("master_link_status").is_some()
+    }
+}
+
+/// Splits a value such as `keys=7,expires=0`.
+pub(super) fn pairs(value: &str) -> impl Iterator<Item = (&str, &str)> {
+    value.split(',').filter_map(|pair| pair.split_once('='))
+}

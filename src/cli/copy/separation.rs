@@ -1,0 +1,166 @@
+//! Refuses to copy a database onto itself. The copy deletes each collection at the target before it writes it. If that
+//! delete reached the source, the elements that were not read yet would be lost.
+//!
+//! Two clusters can have the same name and node ids, and after a restore the same origins. So nodes are told by their
+//! *boots*, the random ids of their processes. `INFO` has a node's own boot, and the last one that it heard from each peer:
+//!
+//! ```text
+//! source: node 0, boot a    target: node 1, boot b
+//! peers 1=b,2=c             peers 0=a,2=c            one cluster: both know a boot, even if they are cut off now
+//! peers 1=x,2=y             peers 0=v,2=w            two clusters: each knows another process in the other's place
+//! peers 1=?,2=?             peers 0=v,2=w            undecided: the source may be the successor of v
+//! ```
+//!
+//! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
+//! node is too old to tell boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
+
+use super::connection::{Commands, RedisClient};
+use super::info::{ServerInfo, pairs};
+use super::pages::number;
+use crate::cli::failure::CliError;
+
+/// Stands for a peer's id or boot before its first answer.
+const UNKNOWN: &str = "?";
+
+/// What `INFO` proves about the source and the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kinship {
+    OneCluster,
+    ReplicaOfTarget,
+    /// The source may be one of so many peers of the target.
+    Undecided {
+        peers: usize,
+    },
+    /// Nothing shows that one replicates to the other. They may still be one server, or a proxy may hide them.
+    Unrelated,
+}
+
+impl Kinship {
+    pub(super) fn of(source: &ServerInfo, target: &ServerInfo) -> Self {
+        if source.is_replica() && source.get("master_replid").is_some_and(|id| target.has("master_replid", id)) {
+            return Self::ReplicaOfTarget;
+        }
+        let (Some(source_id), Some(target_id)) = (source.get("causeway_node"), target.get("causeway_node")) else {
+            return Self::Unrelated;
+        };
+        match (NodeIdentity::of(source), NodeIdentity::of(target)) {
+            (Some(source), Some(target)) => Self::of_nodes(&source, &target),
+            (None, Some(target)) if target.may_list(source_id) => Self::Undecided { peers: target.peers.len() },
+            (Some(source), None) if source.may_list(target_id) => Self::Undecided { peers: source.peers.len() },
+            _ => Self::Unrelated,
+        }
+    }
+
+    fn of_nodes(source: &NodeIdentity, target: &NodeIdentity) -> Self {
+        if source.cluster != target.cluster {
+            Self::Unrelated
+        } else if source.boots().any(|boot| target.boots().any(|other| other == boot)) {
+            Self::OneCluster
+        } else if source.peers.is_empty() || target.peers.is_empty() {
+            Self::Unrelated
+        } else if source.awaits(target.id) || target.awaits(source.id) {
+            Self::Undecided { peers: target.peers.len() }
+        } else {
+            Self::Unrelated
+        }
+    }
+}
+
+struct NodeIdentity<'a> {
+    cluster: &'a str,
+    id: &'a str,
+    boot: &'a str,
+    /// The id and the boot of each peer.
+    peers: Vec<(&'a str, &'a str)>,
+}
+
+impl<'a> NodeIdentity<'a> {
+    /// Returns `None` for a node before 0.4.0.
+    fn of(info: &'a ServerInfo) -> Option<Self> {
+        Some(Self {
+            cluster: info.get("causeway_cluster")?,
+            id: info.get("causeway_node")?,
+            boot: info.get("causeway_boot")?,
+            peers: pairs(info.get("causeway_peers")?).collect(),
+        })
+    }
+
+    fn boots(&self) -> impl Iterator<Item = &'a str> {
+        self.peers.iter().map(|(_, boot)| *boot).filter(|boot| *boot != UNKNOWN).chain([self.boot])
+    }
+
+    /// Whether a peer has this id, or may have it.
+    fn may_list(&self, id: &str) -> bool {
+        id != self.id && self.peers.iter().any(|(peer, _)| *peer == id || *peer == UNKNOWN)
+    }
+
+    /// Whether a peer may have this id, and none has answered with it.
+    fn awaits(&self, id: &str) -> bool {
+        self.may_list(id) && !self.peers.iter().any(|(peer, boot)| *peer == id && *boot != UNKNOWN)
+    }
+}
+
+/// Fails if writes to the selected database of the target may reach that of the source.
+pub(super) async fn check(
+    kinship: Kinship,
+    source: &mut RedisClient,
+    target: &mut RedisClient,
+) -> Result<(), CliError> {
+    let same = |why| Err(CliError::Usage(format!("FROM and TO hold the same data: {why}")));
+    let (needed, replicas, wait_ms) = match kinship {
+        Kinship::OneCluster => return same("they belong to one cluster, whose nodes pass their keys on by themselves"),
+        Kinship::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
+        Kinship::Undecided { peers } => (peers, peers, "2000"),
+        // The number of replicas behind a proxy is unknown, so this waits for more than there are.
+        Kinship::Unrelated => (0, 1_000, "500"),
+    };
+    let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
+    target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
+    let wait = Commands::of(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.as_bytes()]);
+    let confirmed: usize = number(&target.call(wait).await?.remove(0).unwrap_or_default().concat()).unwrap_or(0);
+    let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
+    target.require(&[b"DEL", key.as_bytes()]).await?;
+    if found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
+        return same("a write to TO appears at FROM");
+    }
+    if confirmed < needed {
+        return Err(CliError::Failed(format!(
+            "FROM and TO may belong to one cluster: only {confirmed} of {needed} peers confirmed a write to TO; if \
+             there are two clusters, wait until TO reaches all its peers, or copy between two nodes with the same id"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes `ID CLUSTER BOOT PEERS`, or only the id of an older node.
+    fn node(words: &str) -> ServerInfo {
+        let fields = ["node", "cluster", "boot", "peers"].into_iter().zip(words.split(' '));
+        let lines: Vec<_> = fields.map(|(name, value)| format!("causeway_{name}:{value}")).collect();
+        ServerInfo::new(lines.join("\r\n").as_bytes())
+    }
+
+    #[test]
+    fn nodes_are_told_by_their_boots() {
+        let undecided = Kinship::Undecided { peers: 2 };
+        let cases = [
+            ("0 shop a 1=?,2=?", "1 shop b 0=a,2=?", Kinship::OneCluster),
+            ("0 shop a 1=b", "2 shop c 1=b", Kinship::OneCluster),
+            ("0 shop a 1=x,2=?", "1 shop b 0=v,?=?", Kinship::Unrelated),
+            ("0 shop a 1=?,2=?", "1 blog b 0=?,2=?", Kinship::Unrelated),
+            ("0 shop a ?=?,?=?", "0 shop b ?=?,?=?", Kinship::Unrelated),
+            ("0 shop a ", "1 shop b 0=?,2=?", Kinship::Unrelated),
+            ("0 shop a 1=?,2=?", "1 shop b 0=v,2=w", undecided),
+            ("0 shop a ?=?,?=?", "1 shop b 0=v,2=w", undecided),
+            ("0", "1 shop b 0=v,2=w", undecided),
+            ("1", "1 shop b 0=v,2=w", Kinship::Unrelated),
+        ];
+        for (one, other, expected) in cases {
+            assert_eq!(Kinship::of(&node(one), &node(other)), expected, "from {one} to {other}");
+            assert_eq!(Kinship::of(&node(other), &node(one)), expected, "from {other} to {one}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Which databases the source has, and whether it has all the keys that its user expects.
+
+use super::connection::{Commands, RedisClient};
+use super::info::{ServerInfo, pairs};
+use super::pages::number;
+use crate::cli::failure::CliError;
+use crate::cli::output::{self, shown};
+
+/// No Redis has a database with this number.
+const NO_DATABASE: u64 = i32::MAX as u64;
+
+/// A database of the source that has keys.
+pub(super) struct Database {
+    pub(super) index: u64,
+    pub(super) keys: u64,
+    /// How many hashes have fields with an expiry of their own.
+    pub(super) with_field_expiry: u64,
+}
+
+/// Returns the databases that have keys: of all, or of the one that the URL names.
+pub(super) async fn databases(source: &mut RedisClient, named: Option<u64>) -> Result<Vec<Database>, CliError> {
+    // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
+    // waits for the first, and fails without the second.
+    let first = inspect(source, named.unwrap_or(0)).await?;
+    let mut found = listed(&ServerInfo::of_source(source).await?);
+    found.retain(|database| named.is_none_or(|index| database.index == index));
+    if !found.is_empty() {
+        return Ok(found);
+    }
+    // Proxies, some other servers and nodes of 0.2.0 list no databases, though they have keys.
+    found.extend(first);
+    // A server that accepts every number shows the same keys under each.
+    if named.is_some() || has_database(source, NO_DATABASE).await? {
+        return Ok(found);
+    }
+    for index in 1..NO_DATABASE {
+        if !has_database(source, index).await? {
+            break;
+        }
+        found.extend(inspect(source, index).await?);
+    }
+    Ok(found)
+}
+
+/// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
+fn listed(info: &ServerInfo) -> Vec<Database> {
+    let database = |(name, value): (&str, &str)| {
+        let index = name.strip_prefix("db")?.parse().ok()?;
+        let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();
+        // The first name is that of Redis, the second that of Valkey.
+        let with_field_expiry = count("subexpiry").or_else(|| count("keys_with_volatile_items")).unwrap_or(0);
+        Some(Database { index, keys: count("keys")?, with_field_expiry })
+    };
+    info.fields().filter_map(database).collect()
+}
+
+async fn has_database(source: &mut RedisClient, index: u64) -> Result<bool, CliError> {
+    match source.call(Commands::of(&[b"SELECT", index.to_string().as_bytes()])).await?.remove(0) {
+        Err(why) if why.starts_with("NOPERM") => {
+            Err(CliError::Failed(format!("can't list the databases of FROM, so name one as /DATABASE: {why}")))
+        }
+        reply => Ok(reply.is_ok()),
+    }
+}
+
+/// Returns the database unless it is empty. A scan decides that, because some servers only estimate `DBSIZE`.
+async fn inspect(source: &mut RedisClient, index: u64) -> Result<Option<Database>, CliError> {
+    source.require(&[b"SELECT", index.to_string().as_bytes()]).await?;
+    let keys = number(&source.require(&[b"DBSIZE"]).await?.concat()).unwrap_or(0);
+    let is_empty = keys == 0 && source.require(&[b"SCAN", b"0"]).await? == [b"0"];
+    Ok((!is_empty).then_some(Database { index, keys, with_field_expiry: 0 }))
+}
+
+/// Returns why the source may lack writes that its master or its peers have, with the remedy.
+pub(super) fn staleness(info: &ServerInfo) -> Option<&'static str> {
+    if info.is_replica() && !info.has("master_link_status", "up") {
+        Some("it is a replica that has no link to its master, or has not synced; copy from the master")
+    } else if info.has("causeway_sync", "behind") || info.has("causeway_state", "catching-up") {
+        Some("it is catching up with its peers; copy again when `causeway verify` succeeds")
+    } else if info.has("causeway_sync", "cut-off") {
+        Some("it reaches none of its peers; copy again when `causeway verify` succeeds")
+    } else {
+        None
+    }
+}
+
+/// Tells the user of a Redis Cluster which runs remain. These are no omissions: each master takes one run.
+pub(super) async fn note_other_masters(source: &mut RedisClient) -> Result<(), CliError> {
+    const NOTE: &str = "FROM has only its own part of a Redis Cluster: copy from each other master, too";
+    let Ok(nodes) = source.probe(&[b"CLUSTER", b"NODES"]).await? else {
+        output::note(NOTE);
+        return Ok(());
+    };
+    let others: Vec<_> = String::from_utf8_lossy(&nodes.concat()).lines().filter_map(other_master).collect();
+    if !others.is_empty() {
+        output::note(format_args!("{NOTE}: {}", others.join(", ")));
+    }
+    Ok(())
+}
+
+/// Returns the address in a line of `CLUSTER NODES`, if that is another server with slots.
+fn other_master(line: &str) -> Option<String> {
+    match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_id, address, flags, _master, _ping, _pong, _epoch, _link, _slots, ..] if !flags.contains("myself") => {
+            address.split('@').next().map(shown)
+        }
+        _ => None,
+    }
+}
