@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error as _;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -105,7 +106,8 @@ impl Wire {
 
     async fn open(&self, request: Request) -> Result<Response, Failure> {
         let method = Method::from_bytes(request.method.as_bytes());
-        let method = method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string() })?;
+        let method =
+            method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string(), cause: None })?;
         let is_taken = Arc::new(AtomicBool::new(request.body.is_empty() || self.follows_redirects));
         let body = match self.follows_redirects {
             // reqwest can repeat only a plain body, so the request counts as sent from the start.
@@ -117,11 +119,11 @@ impl Wire {
             building = building.header(name, text);
         }
         match timeout(request.answer_within, building.send()).await {
-            Ok(sent) => sent.map_err(|error| failure(&error)),
+            Ok(sent) => sent.map_err(failure),
             Err(_) => {
                 let sent = is_taken.load(Ordering::SeqCst);
                 let lacking = if sent { "answer" } else { "connection" };
-                Err(Failure { sent, silent: true, reason: format!("no {lacking} in time") })
+                Err(Failure { sent, silent: true, reason: format!("no {lacking} in time"), cause: None })
             }
         }
     }
@@ -158,10 +160,10 @@ async fn whole(mut response: Response, deadline: Instant) -> Outcome {
         match timeout_at(deadline.into(), response.chunk()).await {
             Ok(Ok(Some(piece))) => answer.body.extend_from_slice(&piece),
             Ok(Ok(None)) => return Ok(answer),
-            Ok(Err(error)) => return Err(failure(&error)),
+            Ok(Err(error)) => return Err(failure(error)),
             Err(_) => {
                 let reason = "the answer did not come whole in time".to_owned();
-                return Err(Failure { sent: true, silent: true, reason });
+                return Err(Failure { sent: true, silent: true, reason, cause: None });
             }
         }
     }
@@ -176,8 +178,13 @@ fn head(response: &Response) -> Answer {
 }
 
 /// Nothing was sent if there was no connection or the request could not be built.
-pub(crate) fn failure(error: &reqwest::Error) -> Failure {
-    Failure { sent: !error.is_connect() && !error.is_builder(), silent: error.is_timeout(), reason: cause(error) }
+pub(crate) fn failure(error: reqwest::Error) -> Failure {
+    Failure {
+        sent: !error.is_connect() && !error.is_builder(),
+        silent: error.is_timeout(),
+        reason: cause(&error),
+        cause: Some(Arc::new(AssertUnwindSafe(error.without_url()))),
+    }
 }
 
 /// Returns the innermost cause: reqwest's own messages only say that a request failed.

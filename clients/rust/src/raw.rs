@@ -133,7 +133,7 @@ impl RawResponse {
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Failure> {
         let Some(stream) = &mut self.stream else { return Ok(None) };
         let chunk = tokio::time::timeout(SILENCE, stream.chunk()).await.map_err(|_| Failure::timeout(SILENCE))?;
-        chunk.map_err(|error| http::failure(&error))
+        chunk.map_err(http::failure)
     }
 
     /// Returns the next server-sent event of a stream, or `None` at its end.

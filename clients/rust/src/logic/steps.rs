@@ -1,6 +1,8 @@
 //! Requests to nodes, and their outcomes.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The size limit of an answer or an event: the largest write with every byte escaped, and a reserve.
@@ -33,23 +35,36 @@ impl Answer {
 }
 
 /// The answer to one request is missing or incomplete.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{reason}")]
+#[derive(Clone, Debug)]
 pub struct Failure {
     /// Whether the node may have received the request.
     pub sent: bool,
     /// Whether a time limit has passed.
     pub(crate) silent: bool,
     pub(crate) reason: String,
+    /// The error of the connection. It never changes, so a panic can't leave it in a bad state.
+    pub(crate) cause: Option<Arc<AssertUnwindSafe<reqwest::Error>>>,
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+impl std::error::Error for Failure {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&self.cause.as_ref()?.0)
+    }
 }
 
 impl Failure {
     pub(crate) fn timeout(limit: Duration) -> Self {
-        Self { sent: true, silent: true, reason: format!("no answer within {} s", limit.as_secs_f32()) }
+        Self { sent: true, silent: true, reason: format!("no answer within {} s", limit.as_secs_f32()), cause: None }
     }
 
     pub(crate) fn bad_answer(reason: impl ToString) -> Self {
-        Self { sent: true, silent: false, reason: reason.to_string() }
+        Self { sent: true, silent: false, reason: reason.to_string(), cause: None }
     }
 }
 

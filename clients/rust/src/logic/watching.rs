@@ -234,7 +234,7 @@ impl Watching {
         if self.reading.take().is_some_and(|reading| reading.has_spoken) {
             self.tries = None;
         }
-        let failure = Failure { sent: true, silent: false, reason: "the watch broke off".to_owned() };
+        let failure = Failure { sent: true, silent: false, reason: "the watch broke off".to_owned(), cause: None };
         self.failed(now, Why::Failure(failure), Duration::ZERO);
     }
 

@@ -148,11 +148,11 @@ fn found(values: &[&str]) -> Outcome {
 }
 
 fn no_connection() -> Outcome {
-    Err(Failure { sent: false, silent: false, reason: "refused".to_owned() })
+    Err(Failure { sent: false, silent: false, reason: "refused".to_owned(), cause: None })
 }
 
 fn lost() -> Outcome {
-    Err(Failure { sent: true, silent: false, reason: "reset".to_owned() })
+    Err(Failure { sent: true, silent: false, reason: "reset".to_owned(), cause: None })
 }
 
 fn no(kind: &str, status: u16, members: &Value) -> Outcome {
