@@ -12,6 +12,8 @@ use serde::de::DeserializeOwned;
 
 use super::failure::{CliError, NoAnswer};
 use super::nodes::{NodeAddresses, NodeLookup};
+use crate::security::{auth, tls};
+use crate::text;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -55,17 +57,22 @@ impl NodeClient {
     /// Returns the answer of the first node that accepts a connection, even if it is a refusal.
     pub(super) async fn send(&self, request: &RawRequest) -> Result<RawResponse, NoAnswer> {
         let mut failures = Vec::new();
+        let mut connected = false;
         for node in &self.nodes {
             let failure = match self.client.send(node, request).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
-            failures.push(format!("{node}: {failure}"));
+            let tls_fault = tls::explain(&failure, "--ca-file or CAUSEWAY_TLS_CA_FILE");
+            connected |= tls_fault.is_some();
+            failures.push(format!("{node}: {}", tls_fault.unwrap_or_else(|| failure.to_string())));
             if failure.sent {
                 return Err(NoAnswer { tried: failures.join(", "), sent: true });
             }
         }
-        Err(NoAnswer { tried: failures.join(", "), sent: false })
+        let hint =
+            if connected { "" } else { "; is a node running there? --node or CAUSEWAY_NODE selects another node" };
+        Err(NoAnswer { tried: failures.join(", ") + hint, sent: false })
     }
 
     /// Like [`send`](Self::send). With `binary`, the answer includes the siblings that are not text. An older node
@@ -113,10 +120,19 @@ impl NodeClient {
 fn token() -> Result<Option<String>, CliError> {
     let variable = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
     match (variable("CAUSEWAY_TOKEN"), variable("CAUSEWAY_TOKEN_FILE")) {
-        (Some(token), _) => Ok(Some(token.into_string().unwrap_or_default())),
-        (None, Some(path)) => fs::read_to_string(&path).map(Some).map_err(CliError::file(Path::new(&path))),
+        (Some(token), _) => Ok(Some(bare_token(token.as_encoded_bytes()))),
+        (None, Some(path)) if auth::token_in(&path.to_string_lossy()).is_some() => {
+            Err(CliError::Usage("CAUSEWAY_TOKEN_FILE is a token, not a path: set CAUSEWAY_TOKEN instead".to_owned()))
+        }
+        (None, Some(path)) => Ok(Some(bare_token(&fs::read(&path).map_err(CliError::file(Path::new(&path)))?))),
         (None, None) => Ok(None),
     }
+}
+
+/// Returns a token without the quotes, the byte order mark or the line for the nodes that were saved with it.
+fn bare_token(saved: &[u8]) -> String {
+    let text = text::decode(saved).unwrap_or_default();
+    auth::token_in(&text).unwrap_or(&text).to_owned()
 }
 
 /// Checks the media type of an answer.
@@ -139,6 +155,9 @@ pub(super) fn check_status(answer: &RawResponse, hint: Option<String>) -> Result
         true => String::from_utf8_lossy(answer.body()).chars().take(200).collect::<String>().trim().to_owned(),
         false => format!("{}: {}", problem.title, problem.detail),
     };
+    if problem.status == 401 {
+        why.push_str("; commands send the token in CAUSEWAY_TOKEN, or else in the file that CAUSEWAY_TOKEN_FILE names");
+    }
     why.extend(hint.map(|hint| format!("; {hint}")));
     Err(CliError::Refused { url: answer.url.clone(), status: problem.status, why })
 }

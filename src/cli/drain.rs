@@ -131,7 +131,7 @@ fn lacks(behind: &LaggingPeer) -> String {
         Some(0) => "had all of it".to_owned(),
         Some(ops) => format!("lacks {}", counted(ops, "op")),
     };
-    let why = behind.why.as_deref().map_or(String::new(), |why| format!(": {}", shown(why)));
+    let why = behind.why.as_deref().map_or(String::new(), |why| format!(": {}", output::escaped(why)));
     match &behind.away_since {
         None => format!("{who} {what}"),
         Some(since) => format!("{who} {what} and has not answered since {}{why}", shown(since)),

@@ -37,7 +37,7 @@ pub(super) enum CliError {
 
 /// No node answered the request.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {tried}{}", if *.sent { "" } else { "; is a node running there? --node or CAUSEWAY_NODE selects another node" })]
+#[error("no answer from {tried}")]
 pub(super) struct NoAnswer {
     /// The nodes that were tried, each with the reason why it did not answer.
     pub(super) tried: String,

@@ -32,7 +32,10 @@ pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode)
     let why = match ask(&node, path).await {
         Ok((StatusCode::OK, _)) => return Ok(()),
         Ok((status, body)) => format!("{node}{path} answered {status}: {}", body.trim()),
-        Err(error) => format!("{node}{path}: {error}"),
+        Err(error) => {
+            let why = tls::explain(&*error, tls::CA_SETTING).unwrap_or_else(|| error.to_string());
+            format!("{node}{path}: {why}")
+        }
     };
     Err(CliError::Negative(format!("not ready: {why}")))
 }

@@ -55,7 +55,7 @@ pub(super) async fn run(receipt: &ReceiptArgs, own: NodeLookup<'_>) -> Result<()
             Some(false) => Cell::styled("no", BAD),
             None => "unknown".into(),
         };
-        let why = blocked_by.map(|blocked| output::shown(&blocked.detail)).unwrap_or_default();
+        let why = blocked_by.map(|blocked| output::escaped(&blocked.detail)).unwrap_or_default();
         table.row(vec![name.into(), has, visible_at.unwrap_or_default().into(), why.into()]);
     }
     output::line(table)

@@ -1,10 +1,19 @@
 //! `causeway token`: makes a token for a client, and the line for the nodes' file of tokens.
 
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
 use clap::Args;
+use rustix::fs::{OFlags, fcntl_getfl};
 
 use super::failure::CliError;
 use super::output;
-use crate::security::auth;
+use crate::security::auth::{self, InvalidTokens, Tokens};
+use crate::security::secrets;
+
+const USE_ADD_TO: &str = "--add-to FILE adds only the hash to the nodes' file, and prints the token";
 
 /// The arguments of `causeway token`.
 #[derive(Clone, Debug, Args)]
@@ -17,17 +26,75 @@ pub struct TokenArgs {
     /// The token is only for keys that begin with PREFIX; can be repeated [default: all keys]
     #[arg(long = "prefix", value_name = "PREFIX")]
     prefixes: Vec<String>,
+    /// Appends the line to these files with tokens, or creates them, and prints only the token
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    add_to: Vec<PathBuf>,
 }
 
 pub(super) fn run(token: &TokenArgs) -> Result<(), CliError> {
     token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CliError::Usage)?;
-    let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
-    let issued = auth::issue(random, &token.name, &token.scopes, &token.prefixes);
-    let (secret, line) = issued.map_err(|wrong| CliError::Usage(format!("that {wrong}")))?;
+    let output_file = fs::canonicalize("/dev/stdout").ok().filter(|path| path.is_file());
+    if output_file.as_deref().is_some_and(appends_to_tokens) {
+        return Err(CliError::Usage(format!("'>>' would store the clear token, so none was made: {USE_ADD_TO}")));
+    }
+    let (secret, line) = issue(&token.name, &token.scopes, &token.prefixes)?;
+    if !token.add_to.is_empty() {
+        add_line(&token.add_to, &line)?;
+        return output::line(secret);
+    }
     output::note("the first line is the token, which can't be shown again; add the second to CAUSEWAY_TOKENS_FILE");
+    if let Some(path) = output_file {
+        output::progress(format!("{} has the clear token, so nodes refuse it: {USE_ADD_TO}", path.display()));
+    }
     output::line(secret)?;
     output::line(line)
+}
+
+/// Returns a new token, and its line for the nodes' file.
+pub(super) fn issue(name: &str, scopes: &[String], prefixes: &[String]) -> Result<(String, String), CliError> {
+    let mut random = [0; 32];
+    getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
+    auth::issue(random, name, scopes, prefixes).map_err(|wrong| CliError::Usage(format!("that {wrong}")))
+}
+
+/// Whether the output is appended to a file for nodes. Scripts may collect both lines in any other file.
+fn appends_to_tokens(output_file: &Path) -> bool {
+    let appends = fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
+    let configured = std::env::var_os("CAUSEWAY_TOKENS_FILE").and_then(|path| fs::canonicalize(path).ok());
+    let is_named_so = output_file.ends_with("tokens") || configured.as_deref() == Some(output_file);
+    appends && (is_named_so || secrets::read_tokens(output_file).is_ok())
+}
+
+/// Checks all files before it adds to any. It writes into them, since a container does not see a replaced file.
+fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
+    paths.iter().try_for_each(|path| open_tokens(path).map(drop))?;
+    for path in paths {
+        let (mut file, text) = open_tokens(path)?;
+        // Several paths may lead to one file, and nodes refuse a repeated line.
+        if !text.contains(line) {
+            let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+            let written = file.write_all(format!("{separator}{line}\n").as_bytes());
+            written.and_then(|()| file.sync_all()).map_err(CliError::file(path))?;
+        }
+    }
+    Ok(())
+}
+
+/// Opens a valid or empty file with tokens for appending, and returns it with its content.
+fn open_tokens(path: &Path) -> Result<(File, String), CliError> {
+    let unusable = |why: String| CliError::Usage(format!("no token was made: {} {why}", path.display()));
+    let opened = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path);
+    let mut file = opened.map_err(CliError::file(path))?;
+    if !path.is_file() {
+        return Err(unusable("is not a regular file".to_owned()));
+    }
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).map_err(CliError::file(path))?;
+    let text = String::from_utf8(bytes).map_err(|_| unusable("must be saved as UTF-8".to_owned()))?;
+    match Tokens::parse(&text) {
+        Ok(_) | Err(InvalidTokens::Empty) => Ok((file, text)),
+        Err(why) => Err(unusable(why.to_string())),
+    }
 }
 
 fn check_prefix(prefix: &str) -> Result<(), String> {

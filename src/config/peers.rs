@@ -44,7 +44,28 @@ pub(super) fn take(
     if peers.len() >= MAX_MEMBERS {
         return values.invalid("peers", &format!("at most {MAX_MEMBERS} nodes"));
     }
+    if !peers.is_empty()
+        && let Some(tls) = tls
+        && let Some(url) = own.and_then(|own| url_of(values, own))
+    {
+        values.warnings.extend(tls_mismatch(&url, tls));
+    }
     Some(peers)
+}
+
+/// Says why peers can't reach this node at its own URL. This is no error: a proxy may add or end TLS, and the peers may
+/// have other lists.
+fn tls_mismatch(own: &Uri, (_, material): &TlsSettings) -> Option<String> {
+    let is_https = own.scheme_str() == Some("https");
+    let why = match (&material.identity, is_https) {
+        (None, false) => return None,
+        (None, true) => "it has no certificate: set CAUSEWAY_TLS_CERT_FILE, unless a proxy ends TLS".to_owned(),
+        (Some(_), false) => {
+            "with CAUSEWAY_TLS_CERT_FILE it speaks only TLS: write https:// in CAUSEWAY_PEERS on all nodes".to_owned()
+        }
+        (Some(identity), true) => format!("its certificate {}", identity.name_fault(own.host()?)?),
+    };
+    Some(format!("peers can't reach this node at {own}, because {why}"))
 }
 
 fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerAddress>> {
@@ -72,13 +93,16 @@ fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerA
 
 /// Returns the host in the address that `CAUSEWAY_PEERS` has for the node `id`.
 pub(super) fn host_of(values: &mut MergedValues, id: NodeId) -> Option<String> {
+    Some(url_of(values, id)?.host()?.to_owned())
+}
+
+fn url_of(values: &mut MergedValues, id: NodeId) -> Option<Uri> {
     if values.has_arguments {
         return None;
     }
     let members = values.optional_list("peers", EXPECTED_LIST)?;
     let own = members.iter().filter_map(|part| parse_member(part)).find(|member| member.id == Some(id))?;
-    let uri: Uri = own.url.parse().ok()?;
-    Some(uri.host()?.to_owned())
+    own.url.parse().ok()
 }
 
 /// Returns the ids of removed nodes, or `None` after recording a problem.

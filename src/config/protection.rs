@@ -1,5 +1,6 @@
 //! Checks that a node without protection listens only on its own machine, unless the user sets `CAUSEWAY_INSECURE`.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +28,7 @@ pub(super) struct Protection {
 }
 
 const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
-const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as 'causeway token' prints them";
+const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as 'causeway token' makes them";
 
 /// Reads both files. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
@@ -48,7 +49,17 @@ fn read<T>(
     let Some(path) = values.optional_text(key, parse::path)? else { return Some(None) };
     match read(&path) {
         Ok(found) => Some(Some((path, found))),
-        Err(error) => values.invalid(key, &format!("{expected}; it {error}")),
+        Err(error) => values.invalid(key, &format!("{expected}; it {}", file_fault(&path, &error))),
+    }
+}
+
+/// Describes why a file can't be used. People expect a relative path to start at the configuration file.
+pub(super) fn file_fault(path: &Path, error: &SecretsError) -> String {
+    match error {
+        SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {
+            format!("{error}. The path is relative: start the node in the directory where it begins")
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::layers::MergedValues;
 use super::parse;
+use super::protection::file_fault;
 use crate::security::secrets::{self, Role, TlsFiles};
 use crate::security::tls::TlsMaterial;
 
@@ -27,7 +28,7 @@ pub(super) fn take(values: &mut MergedValues) -> Option<TlsSettings> {
         Err(bad) => {
             for bad in bad {
                 let (key, expected) = expected(bad.role);
-                values.invalid::<()>(key, &format!("{expected}; it {}", bad.why));
+                values.invalid::<()>(key, &format!("{expected}; it {}", file_fault(&bad.path, &bad.why)));
             }
             None
         }

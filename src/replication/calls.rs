@@ -117,8 +117,7 @@ fn refused(reply: &PeerReply) -> PushFailure {
     let why = match (reply.status, reason(reply)) {
         (_, Some(refusal)) => explained(refusal),
         (StatusCode::UNAUTHORIZED, None) => "it refuses this node's requests for an unknown reason",
-        (StatusCode::SERVICE_UNAVAILABLE, None) => return PushFailure::Unavailable(reply.shown()),
-        (status, None) => return PushFailure::Unexpected(status, reply.shown()),
+        (status, None) => return PushFailure::of_status(status, reply.shown()),
     };
     PushFailure::NotAdmitted(why.to_owned())
 }

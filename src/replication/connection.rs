@@ -99,8 +99,7 @@ impl PeerReply {
             status if is_ours && !status.is_success() => {
                 Err(PushFailure::Rejected(message::decode_rejection(&self.body)?))
             }
-            StatusCode::SERVICE_UNAVAILABLE => Err(PushFailure::Unavailable(self.shown())),
-            status => Err(PushFailure::Unexpected(status, self.shown())),
+            status => Err(PushFailure::of_status(status, self.shown())),
         }
     }
 

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use crate::format::FormatError;
 use crate::replica::Rejection;
 use crate::security::auth::UnverifiedAnswer;
+use crate::security::tls;
 
 /// A failed attempt. The peer may still have taken the push, if only its answer was lost.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +33,8 @@ pub(super) enum PushFailure {
     NotTaken,
     #[error("it answered {0}: {1}")]
     Unexpected(StatusCode, String),
+    #[error("it speaks TLS, but this node calls it by http://: write https:// in CAUSEWAY_PEERS")]
+    TlsNeeded,
     #[error("it lacks ops that are in no log any more, and runs a version without state transfer: upgrade it")]
     TakesNoState,
     #[error("{0}")]
@@ -65,6 +68,15 @@ impl PushFailure {
         Self::Lost(root_cause(&error))
     }
 
+    /// The failure of an answer that does not follow the protocol. `body` is its beginning.
+    pub(super) fn of_status(status: StatusCode, body: String) -> Self {
+        match status {
+            StatusCode::SERVICE_UNAVAILABLE => Self::Unavailable(body),
+            StatusCode::BAD_REQUEST if body.contains("/problems/tls-needed") => Self::TlsNeeded,
+            _ => Self::Unexpected(status, body),
+        }
+    }
+
     /// The `error.type` of spans: a short word that stays the same.
     pub(super) fn error_type(&self) -> &'static str {
         match self {
@@ -84,7 +96,9 @@ impl PushFailure {
             Self::TakesNoState => "takes-no-state",
             Self::NotAdmitted(_) | Self::KnowsNoSecrets => "not-authenticated",
             Self::NotProven(_) => "answer-not-authenticated",
-            Self::Unexpected(..) | Self::Undecodable(_) | Self::AnswerTooLarge(_) => "unexpected-answer",
+            Self::Unexpected(..) | Self::TlsNeeded | Self::Undecodable(_) | Self::AnswerTooLarge(_) => {
+                "unexpected-answer"
+            }
         }
     }
 
@@ -98,7 +112,10 @@ impl PushFailure {
 }
 
 /// The innermost error: those around it only repeat where it happened.
-fn root_cause(error: &dyn Error) -> String {
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    if let Some(explanation) = tls::explain(error, tls::CA_SETTING) {
+        return explanation;
+    }
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -22,7 +22,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
-pub use provide::{SecretOrigin, provide};
+pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 pub use text::pem as clean_pem;
 pub use tls::{TlsFiles, read_tls, start_tls};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::cli::output::{BAD, Cell, GOOD, Table, WAITING, counted, shown};
+use crate::cli::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
@@ -194,7 +194,7 @@ impl StatusAnswer {
                     oldest.unwrap_or("-".to_owned()).into(),
                     latency.unwrap_or("-".to_owned()).into(),
                     age(node.age_ms).into(),
-                    link.why.as_deref().map_or(String::new(), shown).into(),
+                    link.why.as_deref().map_or(String::new(), escaped).into(),
                 ]);
             }
         }

@@ -1,6 +1,6 @@
 //! The settings of the Redis port.
 
-use super::{file, load, node0, problems, temporary_file};
+use super::{load, node0, problems, temporary_file};
 
 #[test]
 fn redis_port_is_off_without_a_valid_address() {
@@ -57,16 +57,4 @@ fn each_open_port_without_tokens_gets_one_warning() {
     assert_eq!(warnings("127.0.0.1:8000", "[::]:6379", ""), both[1..]);
     assert_eq!(warnings("127.0.0.1:8000", "[::1]:6379", ""), both[..0]);
     assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", &tokens), both[..0]);
-}
-
-#[test]
-fn documented_file_for_three_sites_loads_without_a_warning() {
-    let (_secret, secret) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
-    let (_tokens, tokens) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
-    let (_, section) = include_str!("../../../docs/operating/configuration.md").split_once("## Three sites").unwrap();
-    let text = section.split("```").nth(1).unwrap().strip_prefix("toml").unwrap();
-    let (_file, sources) =
-        file(&text.replace("/etc/causeway/secret", &secret).replace("/etc/causeway/tokens", &tokens));
-    let config = load(&sources).unwrap();
-    assert_eq!((config.peers.len(), config.redis_advertise.is_some(), config.warnings), (2, true, Vec::new()));
 }

@@ -108,11 +108,26 @@ fn peers_at_https_need_authorities() {
 }
 
 #[test]
+fn own_url_that_does_not_fit_the_certificate_gets_a_warning() {
+    let files = Files::new();
+    let warnings = |certificate, key, list| {
+        load(&files.node0(certificate, key, "ca.pem", &[("CAUSEWAY_PEERS", list)])).unwrap().warnings.join("\n")
+    };
+    assert!(warnings("node.pem", "key.pem", "0=http://node0:1,1=http://b:1").contains("https:// in CAUSEWAY_PEERS"));
+    assert!(warnings("node.pem", "key.pem", "0=https://[::1]:1,1=https://b:1").contains("is for node0, not for ::1"));
+    assert!(warnings("", "", "0=https://node0:1,1=https://b:1").contains("set CAUSEWAY_TLS_CERT_FILE"));
+    for working in ["0=http://node0:1", "0=https://node0:1,1=http://b:1"] {
+        assert_eq!(warnings("node.pem", "key.pem", working), "");
+    }
+}
+
+#[test]
 fn certificates_protect_a_separate_peer_port() {
     let files = Files::new();
     let open = [("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
     let apart = [open[0], ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")];
-    let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &apart)).unwrap();
+    let list = ("CAUSEWAY_PEERS", "0=https://node0:7000,1=https://node1:7000");
+    let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &[apart[0], apart[1], list])).unwrap();
     assert!(matches!(&config.warnings[..], [only] if only.contains("CAUSEWAY_TOKENS_FILE")), "{:?}", config.warnings);
     for (ca, variables) in [("ca.pem", &open[..]), ("", &apart)] {
         let listed = problems(&files.node0("node.pem", "key.pem", ca, variables));

@@ -12,7 +12,7 @@ use axum::http::{Extensions, HeaderMap};
 use super::metrics::HttpMetrics;
 use super::problem::{Kind, Problem, shown};
 use super::routes::{self, RequiredScope};
-use crate::security::auth::{ClientAccess, Grant};
+use crate::security::auth::{ClientAccess, Grant, ends_with_hash};
 
 /// The keys that the client of a request may read or write.
 #[derive(Clone)]
@@ -58,8 +58,8 @@ pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut
     if matches!(needs, RequiredScope::Nothing) {
         return Ok(());
     }
-    let unknown = || Problem::new(Kind::NotAuthenticated, "this node does not know the token");
-    let grant = tokens.find(token(request.headers())?).ok_or_else(unknown)?;
+    let token = token(request.headers())?;
+    let grant = tokens.find(token).ok_or_else(|| unknown(token))?;
     let (scope, for_all) = match needs {
         RequiredScope::Nothing | RequiredScope::Token => (None, false),
         RequiredScope::ForSome(scope) => (Some(scope), false),
@@ -77,9 +77,19 @@ pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut
     Ok(())
 }
 
+fn unknown(token: &str) -> Problem {
+    let detail = if ends_with_hash(token) {
+        "this looks like a hash from CAUSEWAY_TOKENS_FILE: send the token itself, which begins with 'causeway_'"
+    } else {
+        "this node does not know the token: its CAUSEWAY_TOKENS_FILE needs the line that 'causeway token' made for it"
+    };
+    Problem::new(Kind::NotAuthenticated, detail)
+}
+
 fn token(headers: &HeaderMap) -> Result<&str, Problem> {
     let wanted = |why: &str| {
-        let detail = format!("{why}: this node needs 'Authorization: Bearer TOKEN'");
+        let detail =
+            format!("{why}: this node needs 'Authorization: Bearer TOKEN', because it has CAUSEWAY_TOKENS_FILE");
         Problem::new(Kind::NotAuthenticated, detail)
     };
     let mut values = headers.get_all(AUTHORIZATION).iter();

@@ -33,7 +33,7 @@ pub use keys::{KeyId, Keyring, SharedKeyring};
 pub use replays::{MAX_SERIES, ReplayFilter, WINDOW};
 pub use secrets::{InvalidSecrets, Secrets};
 pub use signer::{RequestSigner, SignedCall, UnverifiedAnswer};
-pub use tokens::{ClientAccess, Grant, InvalidTokens, Scope, Tokens, check_prefix, issue};
+pub use tokens::{ClientAccess, Grant, InvalidTokens, Scope, Tokens, check_prefix, ends_with_hash, issue, token_in};
 pub use verifier::{BodyCheck, RejectReason, RejectedRequest, RequestVerifier, VerifiedHead, VerifiedRequest};
 
 /// The header that signs requests and answers.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use itertools::Itertools;
 use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
@@ -95,6 +96,11 @@ pub enum InvalidTokens {
     Empty,
     #[error("has more than {MAX_TOKENS} tokens")]
     TooMany,
+    #[error(
+        "has a clear token in line {0}, but may have only hashes: delete that line, and add tokens with 'causeway token \
+         --add-to FILE'"
+    )]
+    ClearToken(usize),
     #[error("has {what} in line {line}")]
     Line {
         /// Counted from 1.
@@ -122,7 +128,10 @@ impl Tokens {
                 continue;
             }
             let wrong = |what| InvalidTokens::Line { line: index + 1, what };
-            let grant = line(text).map_err(wrong)?;
+            let grant = line(text).map_err(|what| match token_in(text) {
+                Some(_) => InvalidTokens::ClearToken(index + 1),
+                None => wrong(what),
+            })?;
             if tokens.insert(grant.hash, Arc::new(grant)).is_some() {
                 return Err(wrong("a duplicate hash"));
             }
@@ -152,6 +161,21 @@ impl fmt::Debug for Tokens {
     }
 }
 
+fn is_token(word: &str) -> bool {
+    word.starts_with(TOKEN_PREFIX) && word.len() == TOKEN_PREFIX.len() + TOKEN_CHARACTERS
+}
+
+/// Returns the token in a text that has exactly one, such as the whole output of `causeway token`.
+pub fn token_in(text: &str) -> Option<&str> {
+    let words = text.split_whitespace().map(|word| word.trim_matches(['\u{feff}', '"', '\'']));
+    words.filter(|word| is_token(word)).exactly_one().ok()
+}
+
+/// Whether a text is a line of the file, or the hash at its end.
+pub fn ends_with_hash(text: &str) -> bool {
+    text.split_whitespace().next_back().and_then(from_hex).is_some()
+}
+
 fn line(text: &str) -> Result<Grant, &'static str> {
     let parts: Vec<&str> = text.split_whitespace().collect();
     let [name, scopes, prefixes, hash] = parts[..] else {
@@ -162,7 +186,7 @@ fn line(text: &str) -> Result<Grant, &'static str> {
         return Err("a name that is not 1 to 64 letters, digits, '.', '_' or '-'");
     }
     // Names are logged, so a token must not be one.
-    if name.starts_with(TOKEN_PREFIX) && name.len() == TOKEN_PREFIX.len() + TOKEN_CHARACTERS {
+    if is_token(name) {
         return Err("a token in the place of its name");
     }
     let scope = |name: &str| Scope::ALL.into_iter().find(|scope| scope.name() == name);
@@ -311,6 +335,14 @@ mod tests {
     }
 
     #[test]
+    fn clear_token_in_the_file_is_recognized() {
+        let (token, line) = issue([7; 32], "shop", &texts(&["read"]), &[]).unwrap();
+        for wrong in [token.clone(), format!("shop read * {token}"), line.replace("shop", &token)] {
+            assert_eq!(Tokens::parse(&format!("{line}\n{wrong}")), Err(InvalidTokens::ClearToken(2)));
+        }
+    }
+
+    #[test]
     fn invalid_token_file_is_reported_without_its_content() {
         let hash = "5f".repeat(32);
         for (line, what) in [
@@ -318,7 +350,6 @@ mod tests {
             (format!("a read {hash}"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
             (format!("a read * {hash} x"), "has more or fewer fields than NAME SCOPES PREFIXES HASH in line 1"),
             (format!("ü read * {hash}"), "has a name that is not 1 to 64 letters, digits, '.', '_' or '-' in line 1"),
-            (format!("causeway_{} read * {hash}", "x".repeat(43)), "has a token in the place of its name in line 1"),
             (format!("a read,all * {hash}"), "has a scope that is not read, write, status or admin in line 1"),
             (format!("a read, * {hash}"), "has a scope that is not read, write, status or admin in line 1"),
             (format!("a read x, {hash}"), "has a prefix that can't be decoded in line 1"),

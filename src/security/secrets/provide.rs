@@ -58,7 +58,7 @@ fn write_error(path: &Path) -> impl Fn(io::Error) -> InvalidFile {
 }
 
 /// 256 random bits, as a line.
-fn new_secret() -> io::Result<String> {
+pub fn new_secret() -> io::Result<String> {
     let mut random = [0_u8; 32];
     getrandom::fill(&mut random).map_err(io::Error::other)?;
     Ok(random.map(|byte| format!("{byte:02x}")).concat() + "\n")
@@ -66,7 +66,7 @@ fn new_secret() -> io::Result<String> {
 
 /// Writes a new file beside `path`, which `publish` then gives that name. After this returns, the file survives a power
 /// cut.
-fn write_atomically(
+pub fn write_atomically(
     path: &Path,
     text: &str,
     mode: u32,

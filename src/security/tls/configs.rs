@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{self, CryptoProvider};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -31,17 +31,21 @@ pub(super) fn check(identity: &CertifiedIdentity) -> Result<(), Error> {
     rustls::server::ParsedCertificate::try_from(identity.leaf()).map(drop)
 }
 
-/// Checks that a node with these authorities accepts the certificate of a peer.
+/// Checks that a node with these authorities accepts the certificate of a peer, as a client and as a server.
 pub(super) fn check_as_peer(
     identity: &CertifiedIdentity,
     authorities: &TrustedAuthorities,
     now: i64,
 ) -> Result<(), Error> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0).unsigned_abs()));
-    verifier(authorities).verify_client_cert(identity.leaf(), &identity.chain[1..], now).map(drop)
+    let intermediates = &identity.chain[1..];
+    verifier(authorities).verify_client_cert(identity.leaf(), intermediates, now)?;
+    let leaf = rustls::server::ParsedCertificate::try_from(identity.leaf())?;
+    let algorithms = provider().signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&leaf, &authorities.roots, intermediates, now, algorithms)
 }
 
-fn verifier(authorities: &TrustedAuthorities) -> Arc<dyn ClientCertVerifier> {
+pub(super) fn verifier(authorities: &TrustedAuthorities) -> Arc<dyn ClientCertVerifier> {
     let builder = WebPkiClientVerifier::builder_with_provider(authorities.roots.clone(), provider());
     builder.build().expect("there is an authority, and no list of what is revoked")
 }

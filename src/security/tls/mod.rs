@@ -10,18 +10,26 @@
 
 mod active;
 mod configs;
+mod errors;
 #[cfg(test)]
 mod tests;
 mod validity;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, InconsistentKeys};
 
 pub use active::{Acceptor, ActiveTls};
 pub use configs::{ServerTrust, calls};
+pub use errors::explain;
 pub use validity::{Validity, validity};
+
+/// The setting with the authorities that a node trusts.
+pub const CA_SETTING: &str = "CAUSEWAY_TLS_CA_FILE";
+
+const KEY_KINDS: &str = "use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519";
 
 /// Why a file can't be used. Never shows what the file contains.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +77,16 @@ impl CertifiedIdentity {
             Ok(()) => Ok(identity),
             Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(vec![InvalidTlsFile::OtherKey]),
             Err(Error::InvalidCertificate(why)) => Err(vec![bad_certificate(&why)]),
-            Err(other) => Err(vec![InvalidTlsFile::BadKey(other.to_string())]),
+            Err(_) => Err(vec![InvalidTlsFile::BadKey(KEY_KINDS.to_owned())]),
+        }
+    }
+
+    /// Says why callers of `host` refuse the certificate, if it lacks that name. The text continues "the certificate …".
+    pub fn name_fault(&self, host: &str) -> Option<String> {
+        let name = ServerName::try_from(host.trim_matches(['[', ']'])).ok()?;
+        match rustls::client::verify_server_name(&ParsedCertificate::try_from(self.leaf()).ok()?, &name) {
+            Err(Error::InvalidCertificate(why)) => Some(errors::certificate_fault(&why, CA_SETTING)),
+            _ => None,
         }
     }
 
@@ -107,6 +124,11 @@ impl TrustedAuthorities {
         Ok(Self { certificates, roots: roots.into() })
     }
 
+    /// Whether a node with these authorities accepts a peer that shows only this certificate.
+    pub fn have_issued(&self, certificate: &CertificateDer<'_>) -> bool {
+        configs::verifier(self).verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
+    }
+
     /// Returns the usable authorities of this machine, or those that `SSL_CERT_FILE` names. There may be none.
     pub fn of_system() -> Self {
         let (certificates, mut roots) = (rustls_native_certs::load_native_certs().certs, RootCertStore::empty());
@@ -137,7 +159,7 @@ fn describe_pem_error(error: &pem::Error) -> &'static str {
 }
 
 fn bad_certificate(why: &CertificateError) -> InvalidTlsFile {
-    InvalidTlsFile::BadCertificate(why.to_string())
+    InvalidTlsFile::BadCertificate(format!("it {}", errors::certificate_fault(why, CA_SETTING)))
 }
 
 /// The certificates and keys that a node uses for TLS; none by default.
@@ -163,12 +185,13 @@ impl TlsMaterial {
         let Some(identity) = &self.identity else { return Vec::new() };
         let mut warnings = Vec::from_iter(self.validity().and_then(|validity| validity.warning(now)));
         if let Some(authorities) = &self.authorities
-            && let Err(error) = configs::check_as_peer(identity, authorities, now)
-            && !is_validity_error(&error)
+            && let Err(Error::InvalidCertificate(why)) = configs::check_as_peer(identity, authorities, now)
+            && !is_validity_error(&why)
         {
             warnings.push(format!(
-                "this node's own certificate fails verification against CAUSEWAY_TLS_CA_FILE: {error}. Nodes that have \
-                 the same authorities will refuse it"
+                "this node's own certificate fails verification against {CA_SETTING}: it {}. Nodes that have the same \
+                 authorities will refuse it",
+                errors::certificate_fault(&why, CA_SETTING)
             ));
         }
         warnings
@@ -177,31 +200,33 @@ impl TlsMaterial {
 
 impl Validity {
     fn warning(self, now: i64) -> Option<String> {
-        let shown = |at: i64| {
-            let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(at.max(0).unsigned_abs()));
-            at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
-        };
         if now > self.not_after {
             Some(format!(
-                "this node's certificate has EXPIRED, at {}: clients and peers that verify it can't connect",
-                shown(self.not_after)
+                "this node's certificate has EXPIRED, at {}: clients and peers that verify it can't connect until \
+                 you renew it",
+                shown_time(self.not_after)
             ))
         } else if now < self.not_before {
             Some(format!(
                 "this node's certificate is not valid before {}, or this clock is wrong",
-                shown(self.not_before)
+                shown_time(self.not_before)
             ))
         } else if self.not_after - now < EXPIRY_WARNING_SECONDS {
-            Some(format!("this node's certificate expires at {}", shown(self.not_after)))
+            Some(format!("this node's certificate expires at {}: renew it", shown_time(self.not_after)))
         } else {
             None
         }
     }
 }
 
+/// Formats seconds since 1970.
+fn shown_time(at: i64) -> String {
+    let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(at.max(0).unsigned_abs()));
+    at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
+}
+
 /// [`Validity::warning`] reports these already.
-fn is_validity_error(error: &Error) -> bool {
+fn is_validity_error(why: &CertificateError) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
-    let Error::InvalidCertificate(why) = error else { return false };
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
 }

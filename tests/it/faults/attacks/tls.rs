@@ -123,7 +123,7 @@ async fn commands_verify_nodes_by_authority_or_own_certificate() {
     assert_eq!(world.command(&with_option, &[]).await.printed(), "value");
     assert_eq!(world.command(&get, &[("CAUSEWAY_TLS_CA_FILE", trusted)]).await.printed(), "value");
     let refused = world.command(&get, &[("CAUSEWAY_TLS_CA_FILE", stranger.to_str().unwrap())]).await.failed(3);
-    assert!(refused.contains("invalid peer certificate: UnknownIssuer"), "{refused}");
+    assert!(refused.contains("its certificate is not from a trusted authority"), "{refused}");
     for none in
         [&[][..], &[("CAUSEWAY_TLS_CA_FILE", "")], &[("CAUSEWAY_TLS_CA_FILE", world.files.key.to_str().unwrap())]]
     {

@@ -289,7 +289,7 @@ async fn token_rotation_fails_no_write() {
     assert_eq!(world.ask(Some(&world.shop.token), "GET", "/read?key=cart/1", None).await.status, 401);
     // An invalid file is ignored and logged.
     fs::write(&world.path, &next.token).unwrap();
-    let said = "the file with the tokens of clients has more or fewer fields than";
+    let said = "the file with the tokens of clients has a clear token in line 1";
     until(async || world.node.log().contains(said).then_some(()), async || world.node.log()).await;
     goes_on().await;
     *token.lock().unwrap() = None;
