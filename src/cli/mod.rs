@@ -15,6 +15,7 @@ mod drain;
 mod failure;
 mod get;
 mod healthcheck;
+mod init;
 mod keys;
 mod members;
 mod nodes;
@@ -47,6 +48,7 @@ Without arguments a node is configured by its environment (--help lists the vari
 Examples:
   causeway set greeting hello        writes a key at the node of this environment, else at 127.0.0.1:8000
   causeway status --node node1:8000  shows the cluster as that node knows it
+  causeway init HOST1 HOST2 HOST3    writes the files for a cluster on three machines
   causeway 0 8000 8000               one node
   causeway 0 8000 '8000,8001' &      two nodes on this machine
   causeway 1 8001 '8000,8001' &";
@@ -189,6 +191,13 @@ pub enum CliCommand {
         after_help = "Exit codes: 0 copied, 1 something was left out, 2 wrong command line, 3 no answer or a refusal"
     )]
     Copy(copy::CopyArgs),
+    /// Writes a folder for each host of a new cluster, with TLS and a first token
+    ///
+    /// Each folder is ready to start, with Compose or without. The command needs no node and overwrites nothing: --add
+    /// and --renew save the files that they replace.
+    #[command(after_help = "Exit codes: 0 written, 2 wrong command line or DIR does not suit it (nothing was \
+                      changed), 3 a file can't be read or written")]
+    Init(init::InitArgs),
     /// Makes a token for a client
     ///
     /// Prints the token, which can't be shown again, and the line for the file that CAUSEWAY_TOKENS_FILE names. This
@@ -246,6 +255,7 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CliErr
         CliCommand::Backup(backup) => backup::run(backup, own).await,
         CliCommand::Restore(restore) => backup::restore(restore),
         CliCommand::Copy(copy) => copy::run(copy).await,
+        CliCommand::Init(init) => init::run(init),
         CliCommand::Token(token) => token::run(token),
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),

@@ -2,5 +2,6 @@
 
 pub(crate) mod compose;
 pub(crate) mod packaging;
+pub(crate) mod sites;
 pub(crate) mod swarm;
 pub(crate) mod upgrade;

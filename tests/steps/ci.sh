@@ -36,7 +36,7 @@ step_format() {
 
 step_scripts() {
   shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
-    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run}
+    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,it/deploy/sites/walk.sh}
 }
 
 step_lint() {

@@ -12,6 +12,7 @@ mod histories;
 mod offline;
 mod partitions;
 mod readme;
+mod sites;
 mod soak;
 mod traces;
 

@@ -1,8 +1,10 @@
 //! The commands for people: what they print, where, and their exit codes.
 
 mod backup;
+mod certificates;
 mod collections;
 mod follow;
+pub(crate) mod init;
 mod members;
 mod secret;
 mod token;

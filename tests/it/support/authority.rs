@@ -35,9 +35,13 @@ impl Authority {
 
     /// Issues a certificate that expires at the start of this year.
     pub(crate) fn issue_until(&self, year: i32) -> Issued {
+        self.issue_with(|params| params.not_after = date_time_ymd(year, 1, 1))
+    }
+
+    pub(crate) fn issue_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["127.0.0.1".to_owned(), "localhost".to_owned()]).unwrap();
-        params.not_after = date_time_ymd(year, 1, 1);
+        change(&mut params);
         let certificate = params.signed_by(&key, &self.0).unwrap();
         Issued { certificate: certificate.pem(), key: key.serialize_pem() }
     }

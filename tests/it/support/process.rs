@@ -54,6 +54,11 @@ impl Launch {
             .with("CAUSEWAY_PEERS", &peers.collect::<Vec<_>>().join(","))
     }
 
+    /// Configures the node by a file, in which `port` is the port for clients.
+    pub(crate) fn by_file(directory: &Path, file: &str, port: u16) -> Self {
+        Self { arguments: Vec::new(), ..Self::by_arguments(directory, 0, port, &[]) }.with("CAUSEWAY_CONFIG", file)
+    }
+
     /// Runs the node under a command that must `exec` it, so that the process id is the node's.
     pub(crate) fn under(mut self, wrapper: Vec<String>) -> Self {
         self.wrapper = wrapper;

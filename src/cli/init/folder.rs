@@ -1,0 +1,211 @@
+//! The folder of one host: its files, and the members that its configuration lists.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use config::{Config, ConfigError, File, FileFormat};
+use serde::Deserialize;
+
+use super::authority::IssuedCertificate;
+use super::host::SiteHost;
+use super::plan::FilePlan;
+use super::read_text;
+use crate::cli::failure::CliError;
+
+pub(super) const CONFIG: &str = "causeway.toml";
+pub(super) const SECRET: &str = "secret";
+pub(super) const TOKENS: &str = "tokens";
+pub(super) const CA: &str = "ca.pem";
+pub(super) const CERTIFICATE: &str = "node.pem";
+const KEY: &str = "node-key.pem";
+pub(super) const COMPOSE: &str = "docker-compose.yml";
+
+/// The files that a node reads.
+pub(super) const NODE_FILES: [&str; 6] = [CONFIG, SECRET, TOKENS, CA, CERTIFICATE, KEY];
+
+pub(super) const CLIENT_PORT: u16 = 8000;
+const PEER_PORT: u16 = 7000;
+const REDIS_PORT: u16 = 6379;
+
+/// A node refuses a longer list.
+const MAX_MEMBERS: usize = 100;
+
+/// The content of the files that are the same in all folders.
+pub(super) struct SharedFiles {
+    pub(super) ca: String,
+    pub(super) secret: String,
+    pub(super) tokens: String,
+}
+
+/// The settings that say who a node is, and who its peers are.
+#[derive(Clone, Default, Deserialize)]
+pub(super) struct MemberSettings {
+    pub(super) node_id: u32,
+    cluster: Option<String>,
+    peers: Vec<String>,
+    #[serde(default)]
+    removed: BTreeSet<u32>,
+    #[serde(default)]
+    hosts: Vec<String>,
+}
+
+impl MemberSettings {
+    fn parse(text: &str) -> Result<Self, ConfigError> {
+        let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
+        Config::builder().add_source(file).build()?.try_deserialize()
+    }
+
+    /// Returns the id and the host of each entry `ID=https://HOST:PORT`.
+    fn members(&self) -> impl Iterator<Item = (u32, SiteHost)> {
+        self.peers.iter().filter_map(|entry| {
+            let (id, url) = entry.trim().split_once('=')?;
+            let (_, address) = url.split_once("://")?;
+            let (host, _) = address.rsplit_once(':')?;
+            Some((id.parse().ok()?, SiteHost::parse(host).ok()?))
+        })
+    }
+
+    /// Returns the folders of new members. Their ids are above all that were ever used.
+    pub(super) fn join(&self, hosts: &[SiteHost]) -> Result<Vec<HostFolder>, CliError> {
+        if self.peers.len() + hosts.len() > MAX_MEMBERS {
+            return Err(CliError::Usage(format!("a cluster has at most {MAX_MEMBERS} nodes")));
+        }
+        let mut joined = self.clone();
+        let mut ids = Vec::new();
+        for host in hosts {
+            if joined.members().any(|(_, member)| member == *host) {
+                return Err(CliError::Usage(format!("{host} would be a member twice: name each new host once")));
+            }
+            let highest = joined.members().map(|(id, _)| id).chain(self.removed.iter().copied()).max();
+            let id = highest.map_or(Some(0), |highest| highest.checked_add(1));
+            let id = id.ok_or_else(|| CliError::Usage("the highest node id is taken: add the node by hand".into()))?;
+            joined.peers.push(peer_entry(id, host));
+            ids.push(id);
+        }
+        let folder = |(host, node_id): (&SiteHost, u32)| HostFolder {
+            name: host.folder_name().into(),
+            host: host.clone(),
+            settings: Self { node_id, hosts: Vec::new(), ..joined.clone() },
+        };
+        Ok(hosts.iter().zip(ids).map(folder).collect())
+    }
+}
+
+fn peer_entry(id: u32, host: &SiteHost) -> String {
+    format!("{id}=https://{}", host.with_port(PEER_PORT))
+}
+
+pub(super) struct HostFolder {
+    name: PathBuf,
+    pub(super) host: SiteHost,
+    pub(super) settings: MemberSettings,
+}
+
+impl HostFolder {
+    /// Returns the folders in a cluster's directory, ordered by id. There is at least one.
+    pub(super) fn read_all(dir: &Path) -> Result<Vec<Self>, CliError> {
+        let no_cluster = || {
+            let remedy = "--dir must name the directory that 'causeway init HOST...' wrote";
+            CliError::Usage(format!("{} has no folder of a host: {remedy}", dir.display()))
+        };
+        if !dir.exists() {
+            return Err(no_cluster());
+        }
+        let mut folders = Vec::new();
+        for entry in fs::read_dir(dir).map_err(CliError::file(dir))? {
+            let entry = entry.map_err(CliError::file(dir))?;
+            if entry.path().join(CONFIG).exists() {
+                folders.push(Self::read(dir, entry.file_name().into())?);
+            }
+        }
+        folders.sort_by_key(|folder| folder.settings.node_id);
+        if folders.is_empty() { Err(no_cluster()) } else { Ok(folders) }
+    }
+
+    fn read(dir: &Path, name: PathBuf) -> Result<Self, CliError> {
+        let path = dir.join(&name).join(CONFIG);
+        let invalid = |why: &str| CliError::Usage(format!("{}: {why}", path.display()));
+        let settings = MemberSettings::parse(&read_text(&path)?).map_err(|error| invalid(&error.to_string()))?;
+        let own = settings.members().find(|(id, _)| *id == settings.node_id);
+        let (_, host) =
+            own.ok_or_else(|| invalid("peers lacks this node_id: add it, or delete the folder of a removed node"))?;
+        Ok(Self { name, host, settings })
+    }
+
+    /// Returns the path of a file, from the cluster's directory.
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.name.join(name)
+    }
+
+    /// Returns the names for the node's certificate: its host, those for clients on that host, and the setting `hosts`.
+    pub(super) fn names(&self) -> Vec<String> {
+        let mut names = BTreeSet::from([self.host.to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]);
+        for name in self.settings.hosts.iter().filter(|name| *name != "*") {
+            names.insert(if name.starts_with('.') { format!("*{name}") } else { name.clone() });
+        }
+        names.into_iter().collect()
+    }
+
+    pub(super) fn check_same_members(&self, other: &Self) -> Result<(), CliError> {
+        let (ours, theirs) = (&self.settings, &other.settings);
+        if BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers) && ours.removed == theirs.removed {
+            return Ok(());
+        }
+        Err(CliError::Usage(format!(
+            "{} and {} differ in peers or removed: make them equal, or delete the folder of a removed node",
+            other.file(CONFIG).display(),
+            self.file(CONFIG).display()
+        )))
+    }
+
+    pub(super) fn create(&self, plan: &mut FilePlan, shared: &SharedFiles, issued: IssuedCertificate) {
+        plan.create(self.file(CONFIG), self.new_config());
+        plan.create(self.file(COMPOSE), include_str!("compose.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
+        plan.create(self.file(SECRET), &shared.secret);
+        plan.create(self.file(TOKENS), &shared.tokens);
+        plan.create(self.file(CA), &shared.ca);
+        plan.create(self.file(CERTIFICATE), issued.certificate);
+        plan.create(self.file(KEY), issued.key);
+    }
+
+    pub(super) fn renew(&self, plan: &mut FilePlan, issued: IssuedCertificate) {
+        plan.replace(self.file(CERTIFICATE), issued.certificate);
+        plan.replace(self.file(KEY), issued.key);
+    }
+
+    fn new_config(&self) -> String {
+        let Self { host, settings, .. } = self;
+        let peers: Vec<String> = settings.peers.iter().map(|entry| format!("    {entry:?},")).collect();
+        format!(
+            include_str!("config.template"),
+            node_id = settings.node_id,
+            cluster = settings.cluster.as_deref().unwrap_or("causeway"),
+            peers = peers.join("\n"),
+            removed = Vec::from_iter(&settings.removed),
+            peer_listen = host.listen(PEER_PORT),
+            listen = host.listen(CLIENT_PORT),
+            redis_listen = host.listen(REDIS_PORT),
+            redis_advertise = host.with_port(REDIS_PORT),
+        )
+    }
+
+    /// Returns the configuration with the new members at the end of `peers`. The user's settings and comments stay.
+    pub(super) fn config_with(&self, dir: &Path, joining: &[Self]) -> Result<String, CliError> {
+        let path = dir.join(self.file(CONFIG));
+        let text = read_text(&path)?;
+        let new: Vec<String> = joining.iter().map(|folder| peer_entry(folder.settings.node_id, &folder.host)).collect();
+        let insertion: String = new.iter().map(|entry| format!(",\n    {entry:?}")).collect();
+        let wanted = [&self.settings.peers[..], &new[..]].concat();
+        let last = self.settings.peers.last().expect("the list has the node itself");
+        // A comment may have the last entry, too. The parser tells which occurrence is in the list.
+        for (start, _) in text.match_indices(last.as_str()) {
+            let Some((before, after)) = text.split_at_checked(start + last.len() + "\"".len()) else { continue };
+            let edited = format!("{before}{insertion}{after}");
+            if MemberSettings::parse(&edited).is_ok_and(|settings| settings.peers == wanted) {
+                return Ok(edited);
+            }
+        }
+        Err(CliError::Usage(format!("{}: can't extend peers: write its entries in plain quotes", path.display())))
+    }
+}

@@ -1,0 +1,73 @@
+//! The hosts that the user names.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use rustls::pki_types::DnsName;
+
+use crate::cli::output;
+
+/// A host that a certificate can name. Its text needs no escaping in TOML or in a shell's quotes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum SiteHost {
+    Name(String),
+    Address(IpAddr),
+}
+
+impl SiteHost {
+    /// Parses arguments, each of which may be a list with commas or white space.
+    pub(super) fn parse_all(arguments: &[String]) -> Result<Vec<Self>, String> {
+        let is_separator = |letter: char| letter.is_whitespace() || letter == ',';
+        let words = arguments.iter().flat_map(|argument| argument.split(is_separator));
+        let words = words.map(|word| word.trim_matches(['\u{feff}', '"', '\'']));
+        words.filter(|word| !word.is_empty()).map(Self::parse).collect()
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        // A URL may have a password before the host.
+        let shown = output::shown(text.rfind('@').map_or(text, |at| &text[at..]));
+        let wrong = |remedy| Err(format!("'{shown}' is not a host: {remedy}"));
+        let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+        match text.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Ok(address) if address.is_unspecified() => wrong("use the address by which other machines reach it"),
+            Ok(address) => Ok(Self::Address(address)),
+            Err(_) if text.contains([':', '@']) => {
+                wrong("leave out scheme, user and port; you can change the ports in causeway.toml afterwards")
+            }
+            Err(_) if DnsName::try_from(text).is_ok() => Ok(Self::Name(name)),
+            Err(_) => wrong("expected a name in ASCII, such as a.example.com, or an IP address"),
+        }
+    }
+
+    pub(super) fn with_port(&self, port: u16) -> String {
+        match self {
+            Self::Name(name) => format!("{name}:{port}"),
+            Self::Address(address) => SocketAddr::new(*address, port).to_string(),
+        }
+    }
+
+    /// Returns where the node listens. This is every address, since the host's own may be that of a NAT. A node at a
+    /// loopback address takes only that one, so that several fit on one machine.
+    pub(super) fn listen(&self, port: u16) -> SocketAddr {
+        match self {
+            Self::Address(address) if address.is_loopback() => (*address, port).into(),
+            Self::Name(name) if name == "localhost" => (Ipv4Addr::LOCALHOST, port).into(),
+            Self::Address(IpAddr::V6(_)) => (Ipv6Addr::UNSPECIFIED, port).into(),
+            Self::Address(IpAddr::V4(_)) | Self::Name(_) => (Ipv4Addr::UNSPECIFIED, port).into(),
+        }
+    }
+
+    /// The name has no colons, which scp and Docker take as separators.
+    pub(super) fn folder_name(&self) -> String {
+        self.to_string().replace(':', "_")
+    }
+}
+
+impl fmt::Display for SiteHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => name.fmt(f),
+            Self::Address(address) => address.fmt(f),
+        }
+    }
+}

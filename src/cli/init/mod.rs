@@ -1,0 +1,179 @@
+//! `causeway init`: writes a folder for each host of a cluster, adds hosts, and renews certificates.
+//!
+//! The hosts' folders are the only record of the members, so the user may edit them. Each action first computes all its
+//! files ([`FilePlan`]), so wrong input changes nothing. docs/operating/sites.md lists the files.
+
+mod authority;
+mod folder;
+mod host;
+mod plan;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use self::authority::ClusterAuthority;
+use self::folder::{
+    CA, CLIENT_PORT, COMPOSE, CONFIG, HostFolder, MemberSettings, NODE_FILES, SECRET, SharedFiles, TOKENS,
+};
+use self::host::SiteHost;
+use self::plan::FilePlan;
+use super::failure::CliError;
+use super::{output, token};
+use crate::security::secrets;
+use crate::text;
+
+// The files beside the hosts' folders.
+const CA_KEY: &str = "ca-key.pem";
+const ADMIN_TOKEN: &str = "admin.token";
+const CLIENT_ENV: &str = "client.env";
+
+/// The arguments of `causeway init`.
+#[derive(Clone, Debug, Args)]
+pub struct InitArgs {
+    /// The names or IP addresses by which nodes and clients reach the hosts, without ports
+    #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install"])]
+    hosts: Vec<String>,
+    /// The directory with the folders
+    #[arg(long, default_value = "causeway-cluster")]
+    dir: PathBuf,
+    /// Adds the hosts to the cluster in DIR
+    #[arg(long, group = "action")]
+    add: bool,
+    /// Makes new certificates and keys for the hosts [default: all]
+    #[arg(long, group = "action")]
+    renew: bool,
+    /// How long the hosts' certificates are valid
+    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+    days: u32,
+    /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
+    #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
+    install: Option<PathBuf>,
+}
+
+pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
+    if let Some(folder) = &init.install {
+        return install(folder, &init.dir);
+    }
+    let hosts = SiteHost::parse_all(&init.hosts).map_err(CliError::Usage)?;
+    if init.renew {
+        renew(init, &hosts)
+    } else if hosts.is_empty() {
+        Err(CliError::Usage("name the hosts, as in: causeway init a.example.com b.example.com".to_owned()))
+    } else if init.add {
+        add(init, &hosts)
+    } else {
+        create(init, &hosts)
+    }
+}
+
+fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
+    let dir = &init.dir;
+    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(CliError::Usage(format!(
+            "{} is not empty, and stays as it is: use --add or --renew for its cluster, or --dir for a new one",
+            dir.display()
+        )));
+    }
+    let (authority, ca) = ClusterAuthority::generate()?;
+    let (admin, line) = token::issue("admin", &["read", "write", "status", "admin"].map(String::from), &[])?;
+    let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
+    let mut plan = FilePlan::new(dir);
+    plan.create(".gitignore", "*\n");
+    plan.create(CA, &ca);
+    plan.create(CA_KEY, authority.key_pem());
+    plan.create(ADMIN_TOKEN, admin + "\n");
+    plan.create(CLIENT_ENV, client_environment(dir, hosts)?);
+    let shared = SharedFiles { ca, secret, tokens: line + "\n" };
+    for folder in MemberSettings::default().join(hosts)? {
+        folder.create(&mut plan, &shared, authority.issue(&folder, &shared.ca, init.days)?);
+    }
+    plan.write()?;
+    output::line(format!(
+        "Copy each folder to its host, and start the node in it with one of:\n  docker compose up -d\n  \
+         CAUSEWAY_CONFIG={CONFIG} causeway\nThen, on this machine:\n  . {}\n  causeway status\n\
+         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.",
+        shell_word(&dir.join(CLIENT_ENV))?,
+        dir.display(),
+        init.days
+    ))
+}
+
+fn add(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
+    let dir = &init.dir;
+    let members = HostFolder::read_all(dir)?;
+    let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
+    let first = &members[0];
+    members.iter().try_for_each(|member| member.check_same_members(first))?;
+    let read = |name| read_text(&dir.join(first.file(name)));
+    let shared = SharedFiles { ca: read(CA)?, secret: read(SECRET)?, tokens: read(TOKENS)? };
+    let joining = first.settings.join(hosts)?;
+    let mut plan = FilePlan::new(dir);
+    for folder in &joining {
+        folder.create(&mut plan, &shared, authority.issue(folder, &shared.ca, init.days)?);
+    }
+    for member in &members {
+        plan.replace(member.file(CONFIG), member.config_with(dir, &joining)?);
+    }
+    let environment = read_text(&dir.join(CLIENT_ENV))?;
+    let more = format!("export CAUSEWAY_NODE=\"$CAUSEWAY_NODE,{}\"", client_urls(hosts));
+    plan.replace(CLIENT_ENV, format!("{}\n{more}\n", environment.trim_end()));
+    plan.write()?;
+    output::line("Copy each folder to its host. Start the new nodes, then restart the others one by one.")
+}
+
+fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
+    let dir = &init.dir;
+    let members = HostFolder::read_all(dir)?;
+    let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
+    if let Some(host) = hosts.iter().find(|host| members.iter().all(|member| member.host != **host)) {
+        return Err(CliError::Usage(format!("{} has no folder for {host}: --add makes one", dir.display())));
+    }
+    let mut plan = FilePlan::new(dir);
+    for member in members.iter().filter(|member| hosts.is_empty() || hosts.contains(&member.host)) {
+        let ca = read_text(&dir.join(member.file(CA)))?;
+        member.renew(&mut plan, authority.issue(member, &ca, init.days)?);
+    }
+    plan.write()?;
+    output::line("Copy each folder to its host. With Compose, run 'docker compose up -d' there. No restart is needed.")
+}
+
+/// A container's user can't read the private files of the folder's owner, so it gets copies in a volume.
+fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
+    if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
+        return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));
+    }
+    let texts = NODE_FILES.iter().map(|name| read_text(&folder.join(name))).collect::<Result<Vec<_>, _>>()?;
+    for (name, text) in NODE_FILES.iter().zip(texts) {
+        let path = volume.join(name);
+        secrets::write_atomically(&path, &text, 0o640, |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
+    }
+    output::line(format!("{} has the node's files", volume.display()))
+}
+
+/// Returns a shell script that points the commands at the cluster.
+fn client_environment(dir: &Path, hosts: &[SiteHost]) -> Result<String, CliError> {
+    let dir = std::path::absolute(dir).map_err(CliError::file(dir))?;
+    Ok(format!(
+        "export CAUSEWAY_TLS_CA_FILE={}\nexport CAUSEWAY_TOKEN_FILE={}\nexport CAUSEWAY_NODE=\"{}\"\n",
+        shell_word(&dir.join(CA))?,
+        shell_word(&dir.join(ADMIN_TOKEN))?,
+        client_urls(hosts)
+    ))
+}
+
+fn client_urls(hosts: &[SiteHost]) -> String {
+    hosts.iter().map(|host| format!("https://{}", host.with_port(CLIENT_PORT))).collect::<Vec<_>>().join(",")
+}
+
+fn shell_word(path: &Path) -> Result<String, CliError> {
+    let not_text = || CliError::Usage(format!("the path {} is not UTF-8: choose another --dir", path.display()));
+    Ok(format!("'{}'", path.to_str().ok_or_else(not_text)?.replace('\'', r"'\''")))
+}
+
+fn read_text(path: &Path) -> Result<String, CliError> {
+    let bytes = fs::read(path).map_err(CliError::file(path))?;
+    let not_text = |_| CliError::Usage(format!("{} is not text: save it as UTF-8", path.display()));
+    Ok(text::decode(&bytes).map_err(not_text)?.into_owned())
+}

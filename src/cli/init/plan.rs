@@ -1,0 +1,88 @@
+//! Writes the files of an action without losing any: a new file replaces nothing, and a replaced file is saved first.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG};
+use crate::cli::failure::CliError;
+use crate::cli::output;
+use crate::security::secrets::write_atomically;
+
+/// Has a numbered folder for each action that replaced files. No host has such a name.
+const REPLACED: &str = ".replaced";
+
+/// Only the owner may read other files than these.
+const PUBLIC: [&str; 4] = [CA, CERTIFICATE, COMPOSE, CONFIG];
+
+/// The content of files, by their paths from the cluster's directory.
+pub(super) struct FilePlan {
+    dir: PathBuf,
+    new: BTreeMap<PathBuf, String>,
+    replacements: BTreeMap<PathBuf, String>,
+}
+
+impl FilePlan {
+    pub(super) fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), new: BTreeMap::new(), replacements: BTreeMap::new() }
+    }
+
+    pub(super) fn create(&mut self, file: impl Into<PathBuf>, text: impl Into<String>) {
+        self.new.insert(file.into(), text.into());
+    }
+
+    pub(super) fn replace(&mut self, file: impl Into<PathBuf>, text: String) {
+        self.replacements.insert(file.into(), text);
+    }
+
+    /// Writes the files, and prints each change, so that the user knows the state after a failure.
+    pub(super) fn write(&self) -> Result<(), CliError> {
+        let entries: BTreeSet<PathBuf> =
+            self.new.keys().filter_map(|file| file.iter().next()).map(|name| self.dir.join(name)).collect();
+        if let Some(taken) = entries.iter().find(|entry| entry.symlink_metadata().is_ok()) {
+            return Err(CliError::Usage(format!("{} exists, and nothing was changed: move it away", taken.display())));
+        }
+        self.save_replaced()?;
+        for (file, text) in &self.new {
+            let path = self.dir.join(file);
+            create_parent(&path)?;
+            // A hard link never replaces a file.
+            write_atomically(&path, text, mode(file), |new| fs::hard_link(new, &path))
+                .map_err(CliError::file(&path))?;
+        }
+        for entry in entries.iter().filter(|entry| entry.is_dir()) {
+            output::note(format!("wrote {}", entry.display()));
+        }
+        for (file, text) in &self.replacements {
+            let path = self.dir.join(file);
+            write_atomically(&path, text, mode(file), |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
+            output::note(format!("updated {}", path.display()));
+        }
+        Ok(())
+    }
+
+    fn save_replaced(&self) -> Result<(), CliError> {
+        if self.replacements.is_empty() {
+            return Ok(());
+        }
+        let mut numbered = (1..=u32::MAX).map(|number| self.dir.join(REPLACED).join(number.to_string()));
+        let folder = numbered.find(|folder| !folder.exists()).expect("no directory has that many entries");
+        for file in self.replacements.keys().filter(|file| self.dir.join(file).exists()) {
+            let saved = folder.join(file);
+            create_parent(&saved)?;
+            fs::hard_link(self.dir.join(file), &saved).map_err(CliError::file(&saved))?;
+        }
+        output::note(format!("saved the previous files in {}", folder.display()));
+        Ok(())
+    }
+}
+
+fn mode(file: &Path) -> u32 {
+    if PUBLIC.iter().any(|name| file.ends_with(name)) { 0o644 } else { 0o600 }
+}
+
+fn create_parent(file: &Path) -> Result<(), CliError> {
+    let parent = file.parent().expect("the file is in the cluster's directory");
+    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(CliError::file(parent))
+}

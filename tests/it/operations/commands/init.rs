@@ -1,0 +1,203 @@
+//! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use causeway::security::tls::{self, CertifiedIdentity};
+use tempfile::TempDir;
+
+use super::Run;
+use crate::support::free_ports;
+use crate::support::process::{Launch, Process, causeway};
+
+/// A working directory with `causeway-cluster` in it. Its name needs quotes in a shell.
+pub(crate) struct InitDirectory(TempDir);
+
+impl InitDirectory {
+    pub(crate) fn with(hosts: &[&str]) -> Self {
+        let place = Self(TempDir::with_prefix("it's `a` place").unwrap());
+        place.init_succeeds(hosts);
+        place
+    }
+
+    fn init(&self, arguments: &[&str]) -> Run {
+        let mut command = causeway();
+        command.arg("init").args(arguments).current_dir(&self.0);
+        Run::of(command, b"")
+    }
+
+    fn init_succeeds(&self, arguments: &[&str]) {
+        let run = self.init(arguments);
+        assert_eq!(run.code, Some(0), "{run:?}");
+    }
+
+    pub(crate) fn shell(&self, line: &str) -> Run {
+        let mut shell = Command::new("bash");
+        shell.args(["-c", &format!("causeway() {{ \"$0\" \"$@\"; }}; {line}")]).arg(causeway().get_program());
+        shell.env_clear().current_dir(&self.0);
+        Run::of(shell, b"")
+    }
+
+    /// Runs a line with the variables of `client.env`.
+    pub(crate) fn client(&self, line: &str) -> Run {
+        self.shell(&format!(". causeway-cluster/client.env; {line}"))
+    }
+
+    pub(crate) fn path(&self, file: &str) -> PathBuf {
+        self.0.path().join("causeway-cluster").join(file)
+    }
+
+    pub(crate) fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap()
+    }
+
+    fn edit(&self, file: &str, old: &str, new: &str) {
+        fs::write(self.path(file), self.read(file).replace(old, new)).unwrap();
+    }
+
+    /// Returns the content of all files by their paths.
+    fn files(&self) -> BTreeMap<String, String> {
+        let listed = self.shell("find causeway-cluster -type f -printf '%P\\n'").printed();
+        listed.lines().map(|file| (file.to_owned(), self.read(file))).collect()
+    }
+
+    /// Returns the files that differ from `before`. Their previous content must be in `.replaced/NUMBER`.
+    fn replaced(&self, mut before: BTreeMap<String, String>, number: u32) -> Vec<String> {
+        before.retain(|file, text| self.read(file) != *text);
+        for (file, text) in &before {
+            assert_eq!(self.read(&format!(".replaced/{number}/{file}")), *text);
+        }
+        before.into_keys().collect()
+    }
+
+    /// Replaces the ports for HTTP, for peers and for Redis.
+    pub(crate) fn use_ports(&self, ports: [u16; 3]) {
+        for file in self.files().keys() {
+            for (usual, port) in [":8000", ":7000", ":6379"].into_iter().zip(ports) {
+                self.edit(file, usual, &format!(":{port}"));
+            }
+        }
+    }
+
+    pub(crate) async fn start(&self, host: &str, port: u16) -> Process {
+        let launch = Launch::by_file(&self.path(host), "causeway.toml", port);
+        launch.called_over_tls(&[self.read("ca.pem")]).start_ready().await
+    }
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+#[test]
+fn secrets_are_private_and_hosts_get_only_their_own() {
+    let place = InitDirectory::with(&["a", "b"]);
+    for file in ["ca-key.pem", "admin.token", "a/secret", "a/tokens", "a/node-key.pem"] {
+        assert_eq!(mode(&place.path(file)), 0o600, "{file}");
+    }
+    for file in ["ca-key.pem", "admin.token", "a/node-key.pem"] {
+        let secret = place.read(file);
+        assert_eq!(place.files().values().filter(|text| text.contains(secret.trim())).count(), 1, "{file}");
+    }
+}
+
+#[test]
+fn hosts_are_taken_as_people_type_them() {
+    let place = InitDirectory::with(&["\u{feff}A.Example.com.,", "'192.0.2.7'\r\n[2001:DB8::1]"]);
+    let config = place.read("2001_db8__1/causeway.toml");
+    for part in ["0=https://a.example.com:7000", "1=https://192.0.2.7:7000", "2=https://[2001:db8::1]:7000", "[::]:8"] {
+        assert!(config.contains(part), "{part}: {config}");
+    }
+    place.init_succeeds(&["--renew", "2001:db8::1"]);
+}
+
+#[test]
+fn refused_init_names_the_remedy_and_changes_nothing() {
+    let place = InitDirectory::with(&["a", "b"]);
+    let refuses = |arguments: &[&str], remedy| {
+        let before = place.files();
+        let message = place.init(arguments).failed(2);
+        assert!(message.contains(remedy) && !message.contains("hunter2"), "{message}");
+        assert_eq!(place.files(), before);
+    };
+    refuses(&["a", "b"], "use --add or --renew");
+    refuses(&["--add", "c", "A"], "a would be a member twice");
+    refuses(&["--add", "https://me:hunter2@c:7000"], "leave out scheme, user and port");
+    refuses(&["--add", "../c"], "expected a name");
+    refuses(&["--add", "192.0.2"], "expected a name");
+    refuses(&["--add", "0.0.0.0"], "by which other machines reach it");
+    refuses(&["--add", "c", "ca.pem"], "move it away");
+    refuses(&["--add", ","], "name the hosts");
+    refuses(&["--renew", "c"], "--add makes one");
+    refuses(&["--renew", "--dir", "other"], "--dir must name");
+    refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
+    place.edit("b/causeway.toml", "removed = []", "removed = [5]");
+    refuses(&["--add", "c"], "make them equal");
+    fs::copy(place.path("a/node-key.pem"), place.path("ca-key.pem")).unwrap();
+    refuses(&["--renew"], "does not belong");
+    fs::remove_file(place.path("ca-key.pem")).unwrap();
+    refuses(&["--renew"], "put back the key");
+}
+
+#[test]
+fn added_host_gets_an_unused_id_and_edits_stay() {
+    let place = InitDirectory::with(&["a"]);
+    let edited =
+        "\u{feff}# '0=https://a:1'\r\nnode_id = 0\r\ncluster = 'x'\r\nremoved = [4]\r\npeers = ['0=https://a:1'";
+    fs::write(place.path("a/causeway.toml"), format!("{edited}]")).unwrap();
+    let before = place.files();
+    place.init_succeeds(&["--add", "b"]);
+    assert_eq!(place.replaced(before, 1), ["a/causeway.toml", "client.env"]);
+    assert_eq!(place.read("a/causeway.toml"), format!("{edited},\n    \"5=https://b:7000\"]"));
+    for line in ["node_id = 5", "cluster = \"x\"", "removed = [4]", "0=https://a:1"] {
+        assert!(place.read("b/causeway.toml").contains(line), "{line}");
+    }
+}
+
+#[test]
+fn renewal_replaces_only_certificate_and_key() {
+    let place = InitDirectory::with(&["a", "b"]);
+    place.init_succeeds(&["--renew"]);
+    place.edit("b/causeway.toml", "data_dir", "hosts = ['kv', '.example.com']\ndata_dir");
+    let before = place.files();
+    place.init_succeeds(&["--renew", "b", "--days", "9"]);
+    assert_eq!(place.replaced(before, 2), ["b/node-key.pem", "b/node.pem"]);
+    assert_eq!(mode(&place.path("b/node-key.pem")), 0o600);
+    let [certificate, key] = ["b/node.pem", "b/node-key.pem"].map(|file| place.read(file));
+    let identity = CertifiedIdentity::parse(certificate.as_bytes(), key.as_bytes()).unwrap();
+    let validity = tls::validity(identity.leaf()).unwrap();
+    assert_eq!(validity.not_after - validity.not_before, (1 + 9) * 86_400);
+    let is_named = |name| identity.name_fault(name).is_none();
+    assert_eq!(["b", "kv", "x.example.com", "a"].map(is_named), [true, true, true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistakes_with_tokens_name_their_setting() {
+    let place = InitDirectory::with(&["127.0.0.1"]);
+    let ports = free_ports();
+    place.use_ports(ports);
+    let _node = place.start("127.0.0.1", ports[0]).await;
+    let token = place.read("admin.token");
+    for (variable, code, remedy) in [
+        ("CAUSEWAY_TOKEN_FILE=", 3, "commands send the token in CAUSEWAY_TOKEN"),
+        ("CAUSEWAY_TOKEN=other", 3, "its CAUSEWAY_TOKENS_FILE needs the line"),
+        ("CAUSEWAY_TOKEN_FILE=causeway-cluster/127.0.0.1/tokens", 3, "send the token itself"),
+        ("CAUSEWAY_TOKEN_FILE=$(<causeway-cluster/admin.token)", 2, "set CAUSEWAY_TOKEN instead"),
+    ] {
+        let message = place.client(&format!("{variable} causeway keys")).failed(code);
+        assert!(message.contains(remedy) && !message.contains(token.trim()), "{message}");
+    }
+    let saved = format!("\u{feff}\"{}\"\r\n{}", token.trim(), place.read("127.0.0.1/tokens"));
+    fs::write(place.path("admin.token"), saved).unwrap();
+    place.client("causeway keys").printed();
+}
+
+#[test]
+fn start_outside_the_folder_names_the_remedy() {
+    let run =
+        InitDirectory::with(&["localhost"]).shell("CAUSEWAY_CONFIG=causeway-cluster/localhost/causeway.toml causeway");
+    assert!(run.code == Some(2) && run.err.contains("The path is relative"), "{run:?}");
+}
