@@ -1,17 +1,21 @@
 """Runs the commands of deploy/kubernetes/README.md on a real Kubernetes: `scenarios.py IMAGE SCRATCH [SCENARIO...]`.
 
-`tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`, and
-SCRATCH/0.2.0 has the manifests of that release. The scenarios mostly wait, so several run at once, in namespaces.
+`tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`.
+SCRATCH/0.2.0 has the manifests of that release, and SCRATCH/0.3.0 its chart.
+The scenarios mostly wait, so several run at once, in namespaces.
 """
 
 import json
+import os
 import re
 import shutil
+import signal
 import sys
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import readme
 from load import Clients
@@ -53,6 +57,82 @@ def evictions(new_shell: NewShell) -> None:
         shell.follow("Upgrade")
     history = shell.run("kubectl get controllerrevisions --output yaml")
     assert f"{shell.repository}:next" in history
+
+
+def container_status(shell: Shell, pod: str) -> Any:
+    """Returns the status of the pod's container, which is empty while there is none."""
+    query = "jsonpath={.status.containerStatuses[0]}"
+    return json.loads(shell.run(f"kubectl get pod/{pod} --ignore-not-found --output '{query}'") or "{}")
+
+
+def crash(shell: Shell, pod: str) -> None:
+    """Kills the pod's process, and waits until it is ready again. The image has no `kill`."""
+    before = container_status(shell, pod)
+    container = before["containerID"].rpartition("/")[2]
+    (cgroup,) = shell.attempt(f"grep --files-with-matches {container} /proc/[0-9]*/cgroup").stdout.split()
+    os.kill(int(Path(cgroup).parent.name), signal.SIGKILL)
+    until(f"{pod} has restarted", lambda: container_status(shell, pod)["restartCount"] > before["restartCount"])
+    until(f"{pod} is ready", lambda: container_status(shell, pod)["ready"])
+
+
+def set_invalid_size(shell: Shell, options: str = "") -> None:
+    shell.run(f"{UPGRADE} --set settings.CAUSEWAY_CACHE_BYTES=lots {options}")
+    until("causeway-2 refuses the setting", lambda: "lots" in shell.attempt("kubectl logs causeway-2").stdout)
+
+
+def recreate_old_pods(shell: Shell) -> None:
+    for pod in ["causeway-1", "causeway-0"]:
+        shell.run(f"kubectl delete pod {pod}")
+        until_ready(shell, pod)
+
+
+def roll_back(shell: Shell, clients: Clients) -> None:
+    """Rolls back an update that has stopped at the last pod. The other pods must keep running."""
+    pods = clients.current_pods()
+    assert [pod.is_ready for pod in pods] == [True, True, False]
+    with clients.under_load():
+        assert "CAUSEWAY_CACHE_BYTES" in shell.follow("Settings", 1)
+    after = clients.current_pods()
+    assert after[:2] == pods[:2] and after[2].is_ready
+
+
+def invalid_settings(new_shell: NewShell) -> None:
+    shell = new_shell("settings")
+    shell.install()
+    clients = Clients(shell)
+    clients.seed()
+    with clients.under_load():
+        set_invalid_size(shell)
+    crash(shell, "causeway-1")
+    roll_back(shell, clients)
+
+    set_invalid_size(shell, "--set canary=true")
+    recreate_old_pods(shell)
+    shell.refused(f"{UPGRADE} --set replicas=4", "set canary=false")
+    roll_back(shell, clients)
+
+
+def released_chart(new_shell: NewShell) -> None:
+    shell = new_shell("released")
+    shell.prepare()
+    shell.run("helm install causeway ../0.3.0 --values values.yaml --wait")
+    clients = Clients(shell)
+    clients.seed()
+    shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
+    set_invalid_size(shell)
+    crash(shell, "causeway-1")
+    roll_back(shell, clients)
+
+    set_invalid_size(shell, "--set canary=true")
+    # This upgrade finds a StatefulSet that no longer names the ConfigMap of the old pods.
+    shell.run(UPGRADE)
+    recreate_old_pods(shell)
+    with clients.under_load():
+        shell.follow("Settings", 0)
+    for node in range(3):
+        assert "value: 256Mi" in shell.run(f"kubectl get pod/causeway-{node} --output yaml")
+    shell.run(UPGRADE)
+    shell.refused("kubectl get configmap/causeway", "not found")
 
 
 def grow_and_shrink(shell: Shell, clients: Clients) -> None:
@@ -171,6 +251,7 @@ def kustomize(new_shell: NewShell) -> None:
     with clients.watching(clients.write_to_service, clients.write_with_majority):
         shell.follow("Kustomize", 2)
     assert shell.volumes() == volumes
+    assert "envFrom" not in shell.get("pod/causeway-0")["spec"]["containers"][0]
     clients.find_services()
     with clients.under_load():
         until("a Redis client has written", lambda: clients.counts["Redis writes and reads"])
@@ -196,7 +277,15 @@ def sites(new_shell: NewShell) -> None:
 
 
 def main(image: str, scratch: str, *names: str) -> None:
-    scenarios = [kustomize, scaling, backups_with_tls_and_tokens, evictions, sites]
+    scenarios = [
+        kustomize,
+        scaling,
+        backups_with_tls_and_tokens,
+        evictions,
+        released_chart,
+        sites,
+        invalid_settings,
+    ]
 
     def passes(scenario: Callable[[NewShell], None]) -> bool:
         shells: list[Shell] = []

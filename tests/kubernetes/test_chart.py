@@ -58,6 +58,18 @@ def documents(done: subprocess.CompletedProcess[str]) -> Documents:
     return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(done.stdout)}
 
 
+def container(rendered: Documents) -> Any:
+    (nodes,) = (document for (kind, _), document in rendered.items() if kind == "StatefulSet")
+    return nodes["spec"]["template"]["spec"]["containers"][0]
+
+
+def variables(rendered: Documents) -> dict[str, Any]:
+    listed = container(rendered)["env"]
+    values = {variable["name"]: variable.get("value") for variable in listed}
+    assert len(values) == len(listed), "server-side apply refuses a name that is listed twice"
+    return values
+
+
 def assert_valid(rendered: Documents) -> None:
     for document in rendered.values():
         if document["apiVersion"] != "monitoring.coreos.com/v1":
@@ -74,9 +86,13 @@ def test_chart_fits_the_oldest_and_newest_kubernetes(everything: Documents) -> N
     assert_valid(everything)
 
 
-def test_example_overlay_is_valid() -> None:
+def test_example_overlay_is_valid_and_its_settings_apply() -> None:
     command = ["kubectl", "kustomize", str(ROOT / "deploy/kubernetes/overlays/example")]
-    assert_valid(documents(subprocess.run(command, capture_output=True, text=True)))
+    rendered = documents(subprocess.run(command, capture_output=True, text=True))
+    assert_valid(rendered)
+    settings = rendered["ConfigMap", container(rendered)["envFrom"][0]["configMapRef"]["name"]]["data"]
+    assert {"CAUSEWAY_PEERS", "CAUSEWAY_CACHE_BYTES"} <= settings.keys()
+    assert not settings.keys() & variables(rendered).keys()
 
 
 def test_kustomizations_name_all_their_files() -> None:
@@ -94,12 +110,27 @@ def test_chart_has_the_version_of_the_product() -> None:
 
 
 def test_settings_are_derived(everything: Documents) -> None:
-    settings = everything["ConfigMap", "shop-causeway"]["data"]
+    settings = variables(everything)
     own = [f"{node}=https://shop-causeway-{node}.west.svc:7000" for node in range(10, 14)]
     assert settings["CAUSEWAY_PEERS"].split(",") == [*own, "0=https://east.example.org:7100"]
     assert settings["CAUSEWAY_REMOVED"] == "2"
     assert (settings["CAUSEWAY_CACHE_BYTES"], settings["CAUSEWAY_LOG_FORMAT"]) == ("1073741824", "pretty")
     assert everything["Service", "shop-causeway-11-peer"]["metadata"]["annotations"] == {"name": "n11"}
+
+
+def test_settings_stay_text() -> None:
+    settings = {"OTEL_RESOURCE_ATTRIBUTES": 'a=$(HOME),b=$$,c="x": #y', "OTEL_SERVICE_NAME": "shop"}
+    found = variables(documents(template({"cluster": "007", "settings": settings})))
+    assert found["OTEL_RESOURCE_ATTRIBUTES"] == 'a=$$(HOME),b=$$$$,c="x": #y'
+    assert found["CAUSEWAY_CLUSTER"] == "007"
+
+
+@pytest.mark.parametrize(("size", "quantity"), [("256Mi", "256Mi"), ("256MiB", "256Mi"), ("1.5 GB", "1.5G")])
+def test_sizes_take_units(size: str, quantity: str) -> None:
+    rendered = documents(template({"settings": {"CAUSEWAY_CACHE_BYTES": size}, "storage": {"size": size}}))
+    assert variables(rendered)["CAUSEWAY_CACHE_BYTES"] == size
+    (claim,) = rendered["StatefulSet", "shop-causeway"]["spec"]["volumeClaimTemplates"]
+    assert claim["spec"]["resources"]["requests"]["storage"] == quantity
 
 
 def test_only_nodes_and_sites_reach_the_peer_port(everything: Documents) -> None:
@@ -136,7 +167,7 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"replicaCount": 5}, "replicaCount"),
         ({"replicas": "three"}, "replicas"),
         ({"replicas": 0}, "has no node"),
-        ({"storage": {"size": "10 GB"}}, "size"),
+        ({"storage": {"size": "10 gigs"}}, "size"),
         ({"backup": {"enable": True}}, "enable"),
         ({"redis": {"advertise": "the-same-for-all:6379"}}, "advertise"),
         ({"podLabels": {"app.kubernetes.io/name": "other"}}, "app.kubernetes.io/name"),

@@ -223,9 +223,10 @@ run_compose() { # run_compose FILTER
 step_pods() {
   kube=$(readlink -m ../shared/bin/kube) cluster=$target/kube
   [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because ../shared/bin/kube is missing" && return; }
-  mkdir "$scratch/0.2.0"
-  git archive "$(sed -n 's/^0\.2\.0 //p' tests/upgrade/releases):deploy/kubernetes" | tar --extract --directory "$scratch/0.2.0" ||
-    { leave_out "the chart on a real Kubernetes, because the manifests of 0.2.0 are not in this clone's history" && return; }
+  if ! extract_released 0.2.0 deploy/kubernetes || ! extract_released 0.3.0 deploy/helm/causeway; then
+    leave_out "the chart on a real Kubernetes, because 0.2.0 and 0.3.0 are not in this clone's history"
+    return
+  fi
   need_python kubernetes tests/kubernetes/requirements.txt
   need_helm
   need_static_binary
@@ -238,6 +239,11 @@ step_pods() {
   "$kube" kubectl "$cluster" config view --flatten >"$scratch/kubeconfig"
   KUBECONFIG=$scratch/kubeconfig PATH=$(dirname "$binary"):$cluster/tools/bin:$PATH \
     timeout --verbose 1800 "$kube" run "$cluster" python tests/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
+}
+
+extract_released() { # extract_released VERSION DIRECTORY: copies a directory of a release to $scratch/VERSION
+  mkdir "$scratch/$1"
+  git archive "$(sed -n "s/^$1 //p" tests/upgrade/releases):$2" | tar --extract --directory "$scratch/$1"
 }
 
 step_swarm() {

@@ -48,6 +48,8 @@ scheduling:
 
 # An update replaces the next pod when the previous one has been ready for this long.
 minReadySeconds: 10
+# While this is true, updates reach only the last pod.
+canary: false
 podLabels: {}
 podAnnotations: {}
 
@@ -127,5 +129,6 @@ networkPolicy:
   # Further egress rules, such as one for a trace collector.
   egress: []
 
-# Further variables for all nodes (docs/operating/configuration.md), such as CAUSEWAY_CACHE_BYTES or OTEL_EXPORTER_OTLP_ENDPOINT.
+# Further variables for all nodes (docs/operating/configuration.md), such as `CAUSEWAY_CACHE_BYTES: 256Mi`.
+# OTEL_SERVICE_NAME is always the pod's name.
 settings: {}

@@ -28,8 +28,12 @@
 {{- define "causeway.checkScaling" -}}
 {{- $name := include "causeway.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $settings := lookup "v1" "ConfigMap" .Release.Namespace $name }}
-{{- if and $set (not $settings) }}
+{{- /* Chart 0.3.0 has the list of peers in a ConfigMap. */}}
+{{- $peers := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "CAUSEWAY_PEERS" "" }}
+{{- range dig "spec" "template" "spec" "containers" list $set }}
+{{- range .env }}{{ if eq .name "CAUSEWAY_PEERS" }}{{ $peers = .value }}{{ end }}{{ end }}
+{{- end }}
+{{- if and $set (not $peers) }}
 {{- if ne (int $set.spec.replicas) (int .Values.replicas) }}
 {{- fail (printf "to take over the running nodes, set replicas=%d" (int $set.spec.replicas)) }}
 {{- end }}
@@ -37,10 +41,13 @@
 {{- $first := int .Values.site.firstId }}
 {{- $running := int $set.spec.replicas }}
 {{- $wanted := int .Values.replicas }}
-{{- $listed := printf ",%s" $settings.data.CAUSEWAY_PEERS }}
+{{- $listed := printf ",%s" $peers }}
 {{- $steps := "See Scaling in deploy/kubernetes/README.md" }}
 {{- if ne $first (dig "ordinals" "start" 0 $set.spec | int) }}
 {{- fail "site.firstId can't change: the nodes would leave their volumes behind" }}
+{{- end }}
+{{- if and .Values.canary (ne $running $wanted) }}
+{{- fail "a change of replicas must reach all pods: set canary=false" }}
 {{- end }}
 {{- range untilStep (add $first $running | int) (add $first $wanted | int) 1 }}
 {{- if not (contains (printf ",%d=" .) $listed) }}

@@ -81,6 +81,11 @@ CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
 {{- end }}
 {{- end }}
 
+{{/* Quotes a text for `env` or `args`, where Kubernetes expands $(NAME) and $$. */}}
+{{- define "causeway.literal" -}}
+{{ replace "$" "$$" . | quote }}
+{{- end }}
+
 {{/* The fields that all pods share. */}}
 {{- define "causeway.pod" -}}
 # Service links would set variables that begin with CAUSEWAY_.
@@ -127,7 +132,7 @@ resources:
     memory: 256Mi
 {{- end }}
 
-{{/* The `spec` of a volume claim, from a size and a class. */}}
+{{/* The `spec` of a volume claim, from a size and a class. Kubernetes writes GB as G, and GiB as Gi. */}}
 {{- define "causeway.claim" -}}
 accessModes: [ReadWriteOnce]
 {{- with .className }}
@@ -135,7 +140,7 @@ storageClassName: {{ quote . }}
 {{- end }}
 resources:
   requests:
-    storage: {{ .size }}
+    storage: {{ nospace .size | trimSuffix "B" }}
 {{- end }}
 
 {{/* A volume with some keys of a secret, readable by the group of the process. Takes a list: volume, secret, keys. */}}

@@ -26,8 +26,8 @@ spec:
     type: OnDelete
     {{- else }}
     type: RollingUpdate
-    {{- if .Values.joining }}
-    # Only the last pod gets the longer list. It sends the new nodes their data, and the others keep their majority meanwhile.
+    {{- if or .Values.canary .Values.joining }}
+    # Only the last pod is updated. If nodes are joining, it sends them their data, and the others keep their majority meanwhile.
     rollingUpdate:
       partition: {{ sub .Values.replicas 1 | max 0 }}
     {{- end }}
@@ -43,11 +43,10 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+      {{- with .Values.podAnnotations }}
       annotations:
-        checksum/settings: {{ include "causeway.settings" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- end }}
     spec:
       {{- include "causeway.pod" . | nindent 6 }}
       # 5 s before the signal (preStop), 5 s to stop, and a margin.
@@ -81,9 +80,8 @@ spec:
       containers:
         - name: causeway
           {{- include "causeway.container" . | nindent 10 }}
-          envFrom:
-            - configMapRef:
-                name: {{ $name }}
+          {{- /* Without the empty list, a takeover from kustomize would keep the overlay's ConfigMap. */}}
+          envFrom: []
           env:
             - name: CAUSEWAY_NODE_ID
               valueFrom:
@@ -97,6 +95,11 @@ spec:
             {{- $address := .Values.redis.advertise | default (printf "%s-{id}.%s.svc:6379" $name .Release.Namespace) }}
             - name: CAUSEWAY_REDIS_ADVERTISE
               value: {{ replace "{id}" "$(CAUSEWAY_NODE_ID)" $address | quote }}
+            {{- end }}
+            # The settings are part of the pod's revision, so an update does not reach an old pod that restarts.
+            {{- range $variable, $value := omit (include "causeway.settings" . | fromYaml) "OTEL_SERVICE_NAME" }}
+            - name: {{ $variable }}
+              value: {{ include "causeway.literal" $value }}
             {{- end }}
           ports:
             - name: clients

@@ -24,7 +24,7 @@ configMapGenerator:
   - name: causeway
     behavior: merge
     literals:
-      - CAUSEWAY_CACHE_BYTES=1073741824
+      - CAUSEWAY_CACHE_BYTES=1Gi
       - OTEL_EXPORTER_OTLP_ENDPOINT=http://collector.tracing:4317
 
 patches:
