@@ -119,6 +119,7 @@ def released_chart(new_shell: NewShell) -> None:
     clients = Clients(shell)
     clients.seed()
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
+    shell.refused("deploy/kubernetes/restore-backup mistyped.backup", "No such file")
     set_invalid_size(shell)
     crash(shell, "causeway-1")
     roll_back(shell, clients)
@@ -206,6 +207,38 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
     assert volumes.keys() <= shell.volumes().keys()
 
 
+def restore_without_release(new_shell: NewShell) -> None:
+    """Applies the chart as Argo CD does, with values that the job of a restore must share with the nodes."""
+    shell = new_shell("rendered")
+    shell.prepare()
+    scheduling = {"nodeSelector": {"kubernetes.io/os": "linux"}, "tolerations": [{"key": "db", "operator": "Exists"}]}
+    values = {
+        "replicas": 1,
+        "cluster": "shop",
+        "site": {"firstId": 10},
+        "image": {"pullSecrets": ["registry"]},
+        "storage": {"size": "20GB", "className": "standard"},
+        "scheduling": scheduling,
+    }
+    shell.write("shop.yaml", values)
+    shell.run("helm template shop deploy/helm/causeway --values values.yaml --values shop.yaml | kubectl apply -f -")
+    until_ready(shell, "shop-causeway-10")
+    causeway = "kubectl exec shop-causeway-10 -- /causeway"
+    shell.run(f"""
+        {causeway} set greeting earlier
+        kubectl create job first --from cronjob/shop-causeway-backup
+        kubectl wait job/first --for condition=Complete --timeout 5m
+        {causeway} set greeting later""")
+    shell.refused("deploy/kubernetes/restore-backup first.backup", "check the name of the release")
+    with ThreadPoolExecutor(1) as threads:
+        job = threads.submit(shell.run, "kubectl wait job/shop-causeway-restore --for create --timeout 5m -o json")
+        shell.run("deploy/kubernetes/restore-backup first.backup shop")
+    pod = json.loads(job.result())["spec"]["template"]["spec"]
+    assert scheduling.items() <= pod.items() and pod["imagePullSecrets"] == [{"name": "registry"}]
+    assert shell.run(f"{causeway} get greeting") == "earlier"
+    assert shell.get("pvc/data-shop-causeway-10")["spec"]["resources"]["requests"]["storage"] == "20G"
+
+
 def kustomize(new_shell: NewShell) -> None:
     shell = new_shell("kustomize")
     shell.prepare()
@@ -285,6 +318,7 @@ def main(image: str, scratch: str, *names: str) -> None:
         released_chart,
         sites,
         invalid_settings,
+        restore_without_release,
     ]
 
     def passes(scenario: Callable[[NewShell], None]) -> bool:
