@@ -188,14 +188,17 @@ class Clients:
                         running = [node for node in peers if node in self.pods and self.pods[node].runs()]
                         assert 2 * (len(running) + 1) > len(peers) + 1, f"{pod.name} lists {peers}; only {running} run"
 
-    def write_by_sentinel(self) -> None:
-        """Writes and reads as the README recommends. A read may miss the write only if another node answers it."""
+    def sentinels(self, port: int) -> Any:
         options: dict[str, Any] = {"password": self.token, "socket_timeout": 30, "socket_connect_timeout": 2}
         if self.tls:
             options |= {"ssl": True, "ssl_ca_certs": str(self.authority)}
-        nodes = [(f"causeway-{node}.{self.shell.namespace}.svc", 6379) for node in range(3)]
+        nodes = [(f"causeway-{node}.{self.shell.namespace}.svc", port) for node in range(3)]
         sentinel: Any = redis.Sentinel
-        client = sentinel(nodes, sentinel_kwargs=options, **options).master_for("nearest")
+        return sentinel(nodes, sentinel_kwargs=options, **options)
+
+    def write_by_sentinel(self) -> None:
+        """Writes and reads as the README recommends. A read may miss the write only if another node answers it."""
+        client = self.sentinels(6379).master_for("nearest")
         while not self.stop.wait(PAUSE_SECONDS):
             key = f"redis/{next(self.numbers)}"
             try:

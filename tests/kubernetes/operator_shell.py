@@ -98,6 +98,6 @@ class Shell:
             kubectl label namespace {self.namespace} pod-security.kubernetes.io/enforce=restricted
             kubectl create secret generic causeway-secret --from-literal secret={"s" * 32}""")
 
-    def install(self) -> None:
+    def install(self, options: str = "") -> None:
         self.prepare()
-        self.run("helm install causeway deploy/helm/causeway --values values.yaml --wait")
+        self.run(f"helm install causeway deploy/helm/causeway --values values.yaml --wait {options}")

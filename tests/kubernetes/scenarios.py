@@ -175,9 +175,21 @@ def restore(shell: Shell, clients: Clients, heading: str) -> None:
     assert len(pods) == 3 and not any("later" in clients.keys(pod.address) for pod in pods)
 
 
+def use_sentinel_port(clients: Clients) -> None:
+    sentinels = clients.sentinels(26379)
+    first = sentinels.sentinels[0]
+    assert first.role()[0] == b"sentinel"
+    others = {(f"causeway-{node}.{clients.shell.namespace}.svc", 26379) for node in [1, 2]}
+    until(
+        "node 0 lists the other Sentinel ports",
+        lambda: {(each["ip"], each["port"]) for each in first.sentinel_sentinels("nearest")} == others,
+    )
+    assert sentinels.master_for("nearest").set("greeting", "hello")
+
+
 def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
     shell = new_shell("secure")
-    shell.install()
+    shell.install("--set redis.sentinel.enabled=true")
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     shell.run(f"""
         {request} -subj /CN=authority -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign
@@ -191,6 +203,7 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
         prometheus.token = token
         assert prometheus.ask(prometheus.service, "/metrics")[0] == status
     clients.seed()
+    use_sentinel_port(clients)
     with clients.under_load():
         shell.run("kubectl delete pod causeway-0")
         until_ready(shell, "causeway-0")

@@ -30,7 +30,7 @@ EVERYTHING = {
     "podLabels": {"team": "shop"},
     "podAnnotations": {"team": "shop"},
     "service": {"annotations": {"team": "shop"}},
-    "redis": {"advertise": "redis-{id}.example.org:6379"},
+    "redis": {"advertise": "n{id}.example.org:6379", "sentinel": {"enabled": True, "advertise": "example.org:263{id}"}},
     "tls": {"secretName": "tls"},
     "tokens": {"secretName": "tokens"},
     "backup": {"enabled": True},
@@ -133,6 +133,14 @@ def test_sizes_take_units(size: str, quantity: str) -> None:
     assert claim["spec"]["resources"]["requests"]["storage"] == quantity
 
 
+def test_clients_reach_the_optional_sentinel_port(everything: Documents) -> None:
+    assert "sentinel" not in str(documents(template({}))).lower()
+    assert variables(everything)["CAUSEWAY_SENTINEL_ADVERTISE"] == "example.org:263$(CAUSEWAY_NODE_ID)"
+    rules = everything["NetworkPolicy", "shop-causeway"]["spec"]["ingress"]
+    admitted = [rule["from"] for rule in rules if {"port": "sentinel"} in rule["ports"]]
+    assert admitted == [[{"podSelector": {"matchLabels": {"causeway-client": "true"}}}]]
+
+
 def test_only_nodes_and_sites_reach_the_peer_port(everything: Documents) -> None:
     policies = [document["spec"] for (kind, _), document in everything.items() if kind == "NetworkPolicy"]
     assert all(policy["podSelector"] == NODES for policy in policies)
@@ -170,6 +178,9 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"storage": {"size": "10 gigs"}}, "size"),
         ({"backup": {"enable": True}}, "enable"),
         ({"redis": {"advertise": "the-same-for-all:6379"}}, "advertise"),
+        ({"redis": {"enabled": False, "sentinel": {"enabled": True}}}, "needs the Redis port"),
+        ({"redis": {"advertise": "host:639{id}", "sentinel": {"enabled": True}}}, "redis.sentinel.advertise"),
+        ({"settings": {"CAUSEWAY_SENTINEL_LISTEN": "0.0.0.0:1"}}, "CAUSEWAY_SENTINEL_LISTEN"),
         ({"podLabels": {"app.kubernetes.io/name": "other"}}, "app.kubernetes.io/name"),
         ({"settings": {"CAUSEWAY_PEERS": "0=http://a:1"}}, "CAUSEWAY_PEERS"),
         ({"settings": {"cache_bytes": 1}}, "cache_bytes"),

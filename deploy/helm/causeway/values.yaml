@@ -64,6 +64,11 @@ redis:
   enabled: true
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
+  # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.
+  sentinel:
+    enabled: false
+    # Like `advertise` above. Empty: that host, with the port 26379.
+    advertise: ""
 
 tls:
   # An existing secret with `tls.crt`, `tls.key` and `ca.crt`. If it is set, all ports use TLS.

@@ -14,6 +14,14 @@
 {{- if and .Values.joining (ne (len $members) (len $ids)) }}
 {{- fail "a node of this site is in `removed` while others are joining" }}
 {{- end }}
+{{- if include "causeway.hasSentinel" . }}
+{{- if not .Values.redis.enabled }}
+{{- fail "the Sentinel port needs the Redis port: set redis.enabled=true" }}
+{{- end }}
+{{- if and (regexMatch "^[^{]+:[0-9]*[{]id[}]$" .Values.redis.advertise) (not .Values.redis.sentinel.advertise) }}
+{{- fail "all nodes have the same host in redis.advertise, so each needs its own port in redis.sentinel.advertise" }}
+{{- end }}
+{{- end }}
 {{- range keys .Values.site.peers }}
 {{- if has . $ids }}
 {{- fail (printf "site.peers has the id %s, which belongs to this site; see site.firstId" .) }}

@@ -23,6 +23,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ empty .Values.tls.secretName | ternary "http" "https" }}
 {{- end }}
 
+{{/* Not empty if the nodes have the Sentinel port. Values that are reused from chart 0.3.0 have no `sentinel`. */}}
+{{- define "causeway.hasSentinel" -}}
+{{ if (.Values.redis.sentinel).enabled }}true{{ end }}
+{{- end }}
+
 {{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
 {{- define "causeway.ids" -}}
 {{- $first := int .Values.site.firstId -}}
@@ -63,6 +68,9 @@ CAUSEWAY_LISTEN: "0.0.0.0:8000"
 CAUSEWAY_PEER_LISTEN: "0.0.0.0:7000"
 {{- if .Values.redis.enabled }}
 CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
+{{- end }}
+{{- if include "causeway.hasSentinel" . }}
+CAUSEWAY_SENTINEL_LISTEN: "0.0.0.0:26379"
 {{- end }}
 CAUSEWAY_HOSTS: {{ concat (list (printf ".%s" .Release.Namespace) (printf ".%s-nodes" $name)) .Values.hosts | join "," | quote }}
 CAUSEWAY_SECRET_FILE: "/etc/causeway/secret"

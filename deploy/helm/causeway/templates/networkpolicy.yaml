@@ -26,6 +26,9 @@ spec:
         {{- if $.Values.redis.enabled }}
         - port: redis
         {{- end }}
+        {{- if include "causeway.hasSentinel" $ }}
+        - port: sentinel
+        {{- end }}
     {{- end }}
     {{- if .Values.backup.enabled }}
     - from:

@@ -68,6 +68,11 @@ spec:
       port: 6379
       targetPort: redis
     {{- end }}
+    {{- if include "causeway.hasSentinel" $ }}
+    - name: sentinel
+      port: 26379
+      targetPort: sentinel
+    {{- end }}
 {{- with $.Values.site.expose }}
 {{- if .enabled }}
 ---

@@ -96,6 +96,10 @@ spec:
             - name: CAUSEWAY_REDIS_ADVERTISE
               value: {{ replace "{id}" "$(CAUSEWAY_NODE_ID)" $address | quote }}
             {{- end }}
+            {{- if and (include "causeway.hasSentinel" .) (.Values.redis.sentinel).advertise }}
+            - name: CAUSEWAY_SENTINEL_ADVERTISE
+              value: {{ replace "{id}" "$(CAUSEWAY_NODE_ID)" .Values.redis.sentinel.advertise | quote }}
+            {{- end }}
             # The settings are part of the pod's revision, so an update does not reach an old pod that restarts.
             {{- range $variable, $value := omit (include "causeway.settings" . | fromYaml) "OTEL_SERVICE_NAME" }}
             - name: {{ $variable }}
@@ -109,6 +113,10 @@ spec:
             {{- if .Values.redis.enabled }}
             - name: redis
               containerPort: 6379
+            {{- end }}
+            {{- if include "causeway.hasSentinel" . }}
+            - name: sentinel
+              containerPort: 26379
             {{- end }}
           # A start takes under a second, but converting a large data directory to a new format may take minutes.
           startupProbe:
