@@ -89,11 +89,6 @@ CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
 {{- end }}
 {{- end }}
 
-{{/* Quotes a text for `env` or `args`, where Kubernetes expands $(NAME) and $$. */}}
-{{- define "causeway.literal" -}}
-{{ replace "$" "$$" . | quote }}
-{{- end }}
-
 {{/* The fields that all pods share. */}}
 {{- define "causeway.pod" -}}
 # Service links would set variables that begin with CAUSEWAY_.

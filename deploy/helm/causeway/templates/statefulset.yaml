@@ -103,7 +103,8 @@ spec:
             # The settings are part of the pod's revision, so an update does not reach an old pod that restarts.
             {{- range $variable, $value := omit (include "causeway.settings" . | fromYaml) "OTEL_SERVICE_NAME" }}
             - name: {{ $variable }}
-              value: {{ include "causeway.literal" $value }}
+              {{- /* Kubernetes would expand $(NAME) and $$. */}}
+              value: {{ replace "$" "$$" $value | quote }}
             {{- end }}
           ports:
             - name: clients

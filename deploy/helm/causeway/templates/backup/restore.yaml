@@ -35,7 +35,7 @@ spec:
             - /backups/{{ .Values.restoreFile }}
             - --node-id
             - "{{ $id }}"
-            - {{ printf "--cluster=%s" .Values.cluster | include "causeway.literal" }}
+            - {{ printf "--cluster=%s" .Values.cluster | quote }}
           resources:
             requests:
               cpu: 100m
