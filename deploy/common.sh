@@ -7,6 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 node_image=${CAUSEWAY_IMAGE:-causeway:local}
 # Only docker-compose.yml defines the default.
 jaeger_image=${CAUSEWAY_JAEGER_IMAGE:-$(sed -n 's/.*CAUSEWAY_JAEGER_IMAGE:-\([^}]*\)}.*/\1/p' docker-compose.yml)}
+build_image=$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)
 jaeger_standin=causeway-jaeger-standin:local
 target=${CARGO_TARGET_DIR:-target}
 COMPOSE_PROJECT_NAME=${COMPOSE_PROJECT_NAME:-$(sed -n 's/^COMPOSE_PROJECT_NAME=//p' .env)}
@@ -46,22 +47,27 @@ need_compose() {
   fi
 }
 
-# Succeeds if images can be pulled. It tries to pull Jaeger's image, and remembers a failure for an
-# hour. CAUSEWAY_IMAGES=pull or CAUSEWAY_IMAGES=local skips the attempt.
-images_can_be_pulled() {
-  local no=$target/deploy-no-registry
+has_image() { docker image inspect "$1" >/dev/null 2>&1; }
+
+# image_is_available IMAGE: succeeds if the image is on this machine or can be pulled. It remembers a failed pull for an hour.
+# With CAUSEWAY_IMAGES=pull it always succeeds, and with CAUSEWAY_IMAGES=local never.
+image_is_available() {
+  local failure=$target/deploy-failed-pulls/${1//\//%}
   case ${CAUSEWAY_IMAGES:-auto} in
   pull) return 0 ;;
   local) return 1 ;;
   auto) ;;
   *) fail "CAUSEWAY_IMAGES is '$CAUSEWAY_IMAGES'; it can be auto, pull or local." ;;
   esac
-  if docker image inspect "$jaeger_image" >/dev/null 2>&1; then return 0; fi
-  if [ -n "$(find "$no" -mmin -60 2>/dev/null)" ]; then return 1; fi
-  say "pulling $jaeger_image, if images can be pulled here"
-  if timeout 300 docker pull "$jaeger_image"; then return 0; fi
-  mkdir -p "$target"
-  touch "$no"
+  if has_image "$1"; then return 0; fi
+  if [ -n "$(find "$failure" -mmin -60 2>/dev/null)" ]; then
+    say "$1 could not be pulled in the last hour; CAUSEWAY_IMAGES=pull tries again"
+    return 1
+  fi
+  say "pulling $1, if it can be pulled here"
+  if docker pull "$1"; then return 0; fi
+  mkdir -p "${failure%/*}"
+  touch "$failure"
   return 1
 }
 

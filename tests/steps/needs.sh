@@ -123,9 +123,9 @@ need_image() { # need_image BINARY: wraps the binary in the image that the tests
   deploy/offline/node-image --from "$1"
 }
 
-# Sets CAUSEWAY_JAEGER_IMAGE if images can't be pulled.
+# Sets CAUSEWAY_JAEGER_IMAGE if Jaeger's image is not available.
 need_jaeger() {
-  if images_can_be_pulled; then return; fi
+  if image_is_available "$jaeger_image"; then return; fi
   if [ -x ../shared/bin/jaeger-image ]; then
     export CAUSEWAY_JAEGER_IMAGE=causeway-test-jaeger:local
     ../shared/bin/jaeger-image "$CAUSEWAY_JAEGER_IMAGE" >/dev/null

@@ -2,7 +2,7 @@
 # The steps before a release. The steps `soak` and `reproducible` run only by name.
 
 release_steps=(
-  tools build licences kubernetes docs client package static conformance metrics upgrades openapi generated redis benches console
+  tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
   pods 'long&' compose swarm guide dockerfile
 )
 
@@ -18,6 +18,12 @@ step_kubernetes() {
   deploy/helm/generate --check
   helm lint --quiet --strict deploy/helm/causeway
   check_python tests/kubernetes
+}
+
+step_images() {
+  need_python python clients/python/requirements.txt
+  need_docker
+  check_python tests/images
 }
 
 step_docs() {
@@ -296,10 +302,12 @@ step_dockerfile() {
   need_compose_project
   stand_ins=()
   trap 'end_compose_project $?; [ ${#stand_ins[@]} = 0 ] || docker rmi --no-prune "${stand_ins[@]}" >/dev/null || true' EXIT
-  if ! images_can_be_pulled; then
+  if ! image_is_available "$build_image"; then
     need_package debootstrap debootstrap
     deploy/offline/rust-image
-    stand_in causeway-rust:local "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)"
+    stand_in causeway-rust:local "$build_image"
+  fi
+  if ! image_is_available "$jaeger_image"; then
     need_jaeger
     stand_in "$CAUSEWAY_JAEGER_IMAGE" "$jaeger_image"
     unset CAUSEWAY_JAEGER_IMAGE
@@ -316,7 +324,7 @@ step_dockerfile() {
 }
 
 stand_in() { # stand_in IMAGE NAME: gives an image the name of a missing public image, until the step ends
-  if docker image inspect "$2" >/dev/null 2>&1; then return; fi
+  if has_image "$2"; then return; fi
   docker tag "$1" "$2"
   stand_ins+=("$2")
 }
