@@ -2,7 +2,7 @@
 # The steps before a release. The steps `soak` and `reproducible` run only by name.
 
 release_steps=(
-  tools build licences kubernetes docs client package static conformance metrics upgrades openapi generated redis benches console
+  tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
   pods 'long&' compose swarm guide dockerfile
 )
 
@@ -18,6 +18,12 @@ step_kubernetes() {
   deploy/helm/generate --check
   helm lint --quiet --strict deploy/helm/causeway
   check_python tests/kubernetes
+}
+
+step_images() {
+  need_python python clients/python/requirements.txt
+  need_docker
+  check_python tests/images
 }
 
 step_docs() {
@@ -224,9 +230,10 @@ run_compose() { # run_compose FILTER
 step_pods() {
   kube=$(readlink -m ../shared/bin/kube) cluster=$target/kube
   [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because ../shared/bin/kube is missing" && return; }
-  mkdir "$scratch/0.2.0"
-  git archive "$(sed -n 's/^0\.2\.0 //p' tests/upgrade/releases):deploy/kubernetes" | tar --extract --directory "$scratch/0.2.0" ||
-    { leave_out "the chart on a real Kubernetes, because the manifests of 0.2.0 are not in this clone's history" && return; }
+  if ! extract_released 0.2.0 deploy/kubernetes || ! extract_released 0.3.0 deploy/helm/causeway; then
+    leave_out "the chart on a real Kubernetes, because 0.2.0 and 0.3.0 are not in this clone's history"
+    return
+  fi
   need_python kubernetes tests/kubernetes/requirements.txt
   need_helm
   need_static_binary
@@ -239,6 +246,11 @@ step_pods() {
   "$kube" kubectl "$cluster" config view --flatten >"$scratch/kubeconfig"
   KUBECONFIG=$scratch/kubeconfig PATH=$(dirname "$binary"):$cluster/tools/bin:$PATH \
     timeout --verbose 1800 "$kube" run "$cluster" python tests/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
+}
+
+extract_released() { # extract_released VERSION DIRECTORY: copies a directory of a release to $scratch/VERSION
+  mkdir "$scratch/$1"
+  git archive "$(sed -n "s/^$1 //p" tests/upgrade/releases):$2" | tar --extract --directory "$scratch/$1"
 }
 
 step_swarm() {
@@ -291,10 +303,12 @@ step_dockerfile() {
   need_compose_project
   stand_ins=()
   trap 'end_compose_project $?; [ ${#stand_ins[@]} = 0 ] || docker rmi --no-prune "${stand_ins[@]}" >/dev/null || true' EXIT
-  if ! images_can_be_pulled; then
+  if ! image_is_available "$build_image"; then
     need_package debootstrap debootstrap
     deploy/offline/rust-image
-    stand_in causeway-rust:local "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)"
+    stand_in causeway-rust:local "$build_image"
+  fi
+  if ! image_is_available "$jaeger_image"; then
     need_jaeger
     stand_in "$CAUSEWAY_JAEGER_IMAGE" "$jaeger_image"
     unset CAUSEWAY_JAEGER_IMAGE
@@ -311,7 +325,7 @@ step_dockerfile() {
 }
 
 stand_in() { # stand_in IMAGE NAME: gives an image the name of a missing public image, until the step ends
-  if docker image inspect "$2" >/dev/null 2>&1; then return; fi
+  if has_image "$2"; then return; fi
   docker tag "$1" "$2"
   stand_ins+=("$2")
 }

@@ -48,6 +48,8 @@ scheduling:
 
 # An update replaces the next pod when the previous one has been ready for this long.
 minReadySeconds: 10
+# While this is true, updates reach only the last pod.
+canary: false
 podLabels: {}
 podAnnotations: {}
 
@@ -62,6 +64,11 @@ redis:
   enabled: true
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
+  # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.
+  sentinel:
+    enabled: false
+    # Like `advertise` above. Empty: that host, with the port 26379.
+    advertise: ""
 
 tls:
   # An existing secret with `tls.crt`, `tls.key` and `ca.crt`. If it is set, all ports use TLS.
@@ -127,5 +134,6 @@ networkPolicy:
   # Further egress rules, such as one for a trace collector.
   egress: []
 
-# Further variables for all nodes (docs/operating/configuration.md), such as CAUSEWAY_CACHE_BYTES or OTEL_EXPORTER_OTLP_ENDPOINT.
+# Further variables for all nodes (docs/operating/configuration.md), such as `CAUSEWAY_CACHE_BYTES: 256Mi`.
+# OTEL_SERVICE_NAME is always the pod's name.
 settings: {}
