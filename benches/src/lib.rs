@@ -1,4 +1,4 @@
-//! Compares Causeway with servers that show the limits of HTTP and the disk. `docs/operating/performance.md` explains how to run
+//! Compares Causeway with servers that show the limits of HTTP and the disk. `docs/internals/benchmarks.md` explains how to run
 //! it, and has the results.
 //!
 //! One binary, `bench`, is the driver, the load generator and the reference servers. The driver starts every system as

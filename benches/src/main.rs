@@ -9,7 +9,7 @@ use causeway_benches::scenarios::SCENARIOS;
 use causeway_benches::{instructions, process, references, requests};
 use clap::{Parser, Subcommand};
 
-/// Compares Causeway with servers that show the limits of HTTP and the disk. See docs/operating/performance.md.
+/// Compares Causeway with servers that show the limits of HTTP and the disk. See docs/internals/benchmarks.md.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {

@@ -1,5 +1,5 @@
-//! The four scenarios of docs/http/guide.md for processes, each in its own network namespace, with the same ports and
-//! iptables rules.
+//! Four scenarios like those of docs/tutorial/partitions.md, for processes. Each has its own network namespace, and
+//! blocks ports with iptables.
 
 use std::time::Duration;
 

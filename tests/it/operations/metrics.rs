@@ -190,7 +190,7 @@ fn alerts_have_runbooks_and_use_documented_metrics() {
         assert!(alerts.contains(&format!("runbook: docs/operating/alerts.md#{}\n", name.to_lowercase())), "{name}");
     }
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    for text in [alerts, runbooks, include_str!("../../../docs/operating/operations.md")] {
+    for text in [alerts, runbooks] {
         for word in text.split(|letter| !is_part(letter)).filter(|word| word.starts_with("causeway_")) {
             let name = word.strip_suffix("_bucket").unwrap_or(word);
             assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/operating/observability.md");

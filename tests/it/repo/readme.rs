@@ -1,6 +1,6 @@
 //! Runs the console blocks of the documentation in a shell, and compares their output.
 //!
-//! Lines that begin with `$ ` are commands; each section has one shell. The lines below a command are its expected
+//! Lines that begin with `$ ` are commands. The lines below a command are its expected
 //! output, except for line endings and a missing last one. A plain read is repeated for a while until its output is
 //! right, because these tests don't judge how long a partition takes to end.
 
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::support::PATIENCE;
 
 pub(crate) const README: &str = include_str!("../../../README.md");
-pub(crate) const GUIDE: &str = include_str!("../../../docs/http/guide.md");
+pub(crate) const TUTORIAL: &str = include_str!("../../../docs/tutorial/partitions.md");
 
 /// A command and its expected output.
 #[derive(Debug, PartialEq)]
@@ -20,15 +20,20 @@ struct Typed {
     expected: String,
 }
 
-/// Runs all console blocks of a section and its subsections in `shell`.
-pub(crate) fn run_section(document: &'static str, heading: &str, shell: &mut Command) {
-    let typed = typed(section(document, heading));
-    assert!(!typed.is_empty(), "no console block under '{heading}'");
+/// Runs all console blocks of these sections and their subsections in one `shell`.
+pub(crate) fn run_sections(document: &'static str, headings: &[&str], shell: &mut Command) {
     let mut shell = Shell::start(shell);
     // The documentation shows what a terminal gets.
     shell.run(r#"redis-cli() { command redis-cli --no-raw "$@"; }"#);
-    // `exit` ends the section; the shell ends with the test.
-    for Typed { command, expected } in typed.into_iter().take_while(|typed| typed.command != "exit") {
+    for heading in headings {
+        run_section(document, heading, &mut shell);
+    }
+}
+
+fn run_section(document: &'static str, heading: &str, shell: &mut Shell) {
+    let typed = typed(section(document, heading));
+    assert!(!typed.is_empty(), "no console block under '{heading}'");
+    for Typed { command, expected } in typed {
         let began = Instant::now();
         loop {
             let printed = shell.run(&command);
@@ -45,7 +50,7 @@ pub(crate) fn run_section(document: &'static str, heading: &str, shell: &mut Com
 }
 
 fn is_read(command: &str) -> bool {
-    (command.starts_with("curl") && !command.contains("/set")) || command.contains(" HGETALL ")
+    (command.starts_with("curl") && !command.contains(" -X ")) || command.starts_with("get ")
 }
 
 /// The lines of all `sh` blocks below a heading of a document, without their comments.
@@ -123,8 +128,8 @@ impl Drop for Shell {
 
 #[test]
 #[ignore = "needs a network namespace and iptables, and builds a binary"]
-fn the_process_scenarios_match_the_guide() {
-    // Optimizing would take minutes, and change nothing that the guide shows.
+fn tutorial_works_with_processes() {
+    // Optimizing would take minutes, and change nothing that the tutorial shows.
     let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/guide");
     let unoptimized = [("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_TARGET_DIR", target)];
     let mut build = Command::new("cargo");
@@ -132,7 +137,7 @@ fn the_process_scenarios_match_the_guide() {
     assert!(build.status().unwrap().success());
     let mut shell = Command::new("unshare");
     shell.args(["--net", "--map-root-user", "bash"]).envs(unoptimized);
-    run_section(GUIDE, "## Try a partition: processes", &mut shell);
+    run_sections(TUTORIAL, &["### Processes", "## Write and read"], &mut shell);
 }
 
 #[test]

@@ -117,7 +117,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Drops all packets to and from the port, like `block` in docs/http/guide.md.
+/// Drops all packets to and from the port, like `block` in docs/tutorial/partitions.md.
 pub(crate) fn block(port: u16) {
     for (chain, side) in [("INPUT", "--dport"), ("OUTPUT", "--sport")] {
         for protocol in ["tcp", "udp"] {

@@ -5,16 +5,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::cluster::{ALL, Cluster, NODES, address, docker, iptables, median};
-use crate::repo::readme::{README, run_section};
+use crate::repo::readme::{README, run_sections};
 use crate::support::{PATIENCE, until};
 
 #[test]
 #[ignore = "needs Docker"]
 fn readme_partition_works_as_typed() {
     let _cluster = Cluster::fresh();
-    for heading in ["## Run it", "## Try a partition"] {
-        run_section(README, heading, &mut Command::new("bash"));
-    }
+    run_sections(README, &["## Run it", "## Try a partition", "## Connect a Redis client"], &mut Command::new("bash"));
 }
 
 /// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all

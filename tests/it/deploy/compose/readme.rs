@@ -10,10 +10,11 @@ use std::process::Command;
 use std::time::Instant;
 
 use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has};
-use crate::repo::readme::{GUIDE, README, lines_to_type, run_section};
+use crate::repo::readme::{README, TUTORIAL, lines_to_type, run_sections};
 use crate::support::{setting, until};
 
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
+const GUIDE: &str = include_str!("../../../../docs/http/guide.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md");
 const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
 const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
@@ -56,19 +57,14 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     until_healthy();
     until_jaeger_has("/", "<title>Jaeger UI</title>").await;
 
-    let type_section = async |document, heading| {
-        tokio::task::spawn_blocking(move || run_section(document, heading, &mut Command::new("bash"))).await.unwrap();
-    };
-    type_section(README, "## Run it").await;
-    type_section(README, "## Try a partition").await;
-    type_section(GUIDE, "## Recipes").await;
-    let walk = "## Try a partition: containers";
-    lines_to_type(GUIDE, walk).for_each(|line| clone.types(line));
+    type_sections(README, &["## Run it", "## Try a partition", "## Connect a Redis client"]).await;
+    until_jaeger_has("/api/traces?service=node0&limit=20", "\"PUT /keys/{key}\"").await;
+    type_sections(GUIDE, &["## Recipes"]).await;
+    lines_to_type(TUTORIAL, "### Containers").for_each(|line| clone.types(line));
     until_healthy();
-    type_section(GUIDE, walk).await;
+    type_sections(TUTORIAL, &["### Containers", "## Write and read"]).await;
     until_jaeger_has("/api/traces?service=node1&operation=PATCH%20%2Fset&limit=20", "\"replicate node0\"").await;
-    type_section(REDIS, "## Partitions").await;
-    type_section(FAILOVER, "## Setting it up").await;
+    type_sections(FAILOVER, &["## Setting it up"]).await;
     lines_to_type(REDIS, "## Tools").for_each(|line| clone.types(line));
 
     stopped_and_started(&clone);
@@ -82,17 +78,21 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     }
 }
 
+async fn type_sections(document: &'static str, headings: &'static [&'static str]) {
+    tokio::task::spawn_blocking(move || run_sections(document, headings, &mut Command::new("bash"))).await.unwrap();
+}
+
 /// The ids of the nodes' containers. They change if Compose replaces the containers.
 fn containers() -> String {
     docker(&[&["inspect", "-f", "{{.Id}}"], &NODES[..]].concat())
 }
 
-/// Checks that every node has the key with which the guide's partition ended.
+/// Checks that every node has the key with which the tutorial ended.
 fn has_its_data() {
     until_healthy();
     for port in [8000, 8001, 8002] {
-        let read = format!("http://127.0.0.1:{port}/read?key=key0");
-        assert_eq!(succeed(Command::new("curl").args(["-s", &read])).stdout, b"settled", "{read}");
+        let read = format!("http://127.0.0.1:{port}/read?key=cart");
+        assert_eq!(succeed(Command::new("curl").args(["-s", &read])).stdout, b"both", "{read}");
     }
 }
 
@@ -105,7 +105,7 @@ fn stopped_and_started(clone: &Clone) {
     }
 }
 
-/// A change of the image reaches one node, as docs/operating/operations.md upgrades them, and then all.
+/// A change of the image reaches one node, as docs/operating/upgrading.md upgrades them, and then all.
 fn built_anew(clone: &Clone, image: &str) {
     clone.adds("Dockerfile", "LABEL edited=yes");
     ["docker compose build", "docker compose up -d node0"].iter().for_each(|line| clone.types(line));
@@ -144,7 +144,7 @@ async fn with_another_secret(clone: &Clone) {
 async fn with_a_new_disk(clone: &Clone) {
     lines_to_type(OPERATIONS, "## Replacing a dead node").for_each(|line| clone.types(line));
     until_healthy();
-    let read = ["-s", "http://127.0.0.1:8001/read?key=key0"];
-    let has_it = async || (succeed(Command::new("curl").args(read)).stdout == b"settled").then_some(());
+    let read = ["-s", "http://127.0.0.1:8001/read?key=cart"];
+    let has_it = async || (succeed(Command::new("curl").args(read)).stdout == b"both").then_some(());
     until(has_it, async || "node1 did not get the data again".to_owned()).await;
 }

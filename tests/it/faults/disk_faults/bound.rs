@@ -1,4 +1,4 @@
-//! The bound of docs/operating/operations.md on the disk space of a node, for data that came in each way.
+//! The bound of docs/operating/limits.md on the disk space of a node, for data that came in each way.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;

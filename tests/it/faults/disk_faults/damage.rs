@@ -182,7 +182,7 @@ async fn damaged_value_in_newest_log_file_is_repaired() {
     assert!(cluster.nodes[0].log().contains("ops in the log are DAMAGED"));
 }
 
-/// No peer ever had the value, so nothing can repair it. The remedy in docs/operating/operations.md must get the other keys out.
+/// No peer ever had the value, so nothing can repair it. The remedy in docs/operating/backup.md must get the other keys out.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_value_blocks_replication_until_rewritten() {
     let (directory, ports) = (TempDir::new().unwrap(), free_ports::<2>());
