@@ -60,7 +60,7 @@ x-deploy: &deploy
     condition: any
     delay: 1s
   resources:
-    # See docs/operating/operations.md, Memory, for what this covers.
+    # See docs/operating/limits.md, Memory, for what this covers.
     limits: {memory: "${CAUSEWAY_MEMORY:-1g}", pids: 256}
     reservations: {memory: "${CAUSEWAY_MEMORY:-1g}"}
 

@@ -30,7 +30,7 @@ resources:
   requests:
     cpu: 500m
     memory: 1Gi
-  # docs/operating/operations.md, Memory, says what this covers. A CPU limit would only add latency.
+  # docs/operating/limits.md, Memory, says what this covers. A CPU limit would only add latency.
   limits:
     memory: 1Gi
 
