@@ -32,7 +32,11 @@ class JavaClients(NamedTuple):
             ports.update(line.partition(" ")[::2] for line in self.output.read().splitlines())
             for node in nodes:
                 if all(ports.get(name) == str(node.redis_port) for name in self.names):
-                    return node if ask_port(node.redis_port, "PUBLISH", "shop/news", "1", token=self.token) == "1" else None
+                    return (
+                        node
+                        if ask_port(node.redis_port, "PUBLISH", "shop/news", "1", token=self.token) == "1"
+                        else None
+                    )
             return None
 
         with suppress(TimeoutError):

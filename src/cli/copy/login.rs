@@ -15,7 +15,7 @@ use super::connection::{RedisClient, failed, has_code};
 use crate::cli::client::token;
 use crate::cli::failure::CliError;
 use crate::cli::nodes::{read_authorities, tls_config};
-use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities};
+use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities, explain};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A plain port may take a handshake for an unfinished command, and never answer. After this time, it gets a plain `PING`.
@@ -80,12 +80,11 @@ async fn open_tls(address: &ServerAddress, connector: TlsConnector) -> Result<Re
     };
     Err(match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidMessage(_)) => no_tls(),
-        Some(rustls::Error::InvalidCertificate(_)) => {
-            let hint = "does CAUSEWAY_TLS_CA_FILE, --ca-file, --from-ca-file or --to-ca-file name its authority?";
-            failed(address, format_args!("{error}; {hint}"))
-        }
         None if answers_without_tls(address).await => no_tls(),
-        _ => failed(address, format_args!("the TLS handshake failed: {error}")),
+        _ => {
+            let why = explain(&error, "CAUSEWAY_TLS_CA_FILE, --ca-file, --from-ca-file or --to-ca-file");
+            failed(address, why.unwrap_or_else(|| format!("the TLS handshake failed: {error}")))
+        }
     })
 }
 
