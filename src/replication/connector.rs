@@ -32,13 +32,12 @@ impl Connector {
         if url.starts_with("https:") { self.connect_timeout * 3 } else { self.connect_timeout }
     }
 
-    /// A client for the peer at this address, with one connection at a time.
+    /// A client for the peer at this address.
     pub(super) fn client(&self, url: &str, tls: &ClientConfig) -> ClientBuilder {
         Client::builder()
             .tls_backend_preconfigured(tls.clone())
             .connect_timeout(self.timeout(url))
             .dns_resolver(self.resolver.clone())
-            .pool_max_idle_per_host(1)
             .http1_only()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
 /// may come from a stale connection.
-pub(super) async fn keep_asking(link: LinkId, mut transport: Transport, node: NodeHandle) {
+pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
     let (cluster, from) = (node.members().cluster.to_string(), Some(node.members().own.0));
     let mut has_failed = false;
     loop {

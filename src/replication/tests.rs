@@ -215,7 +215,7 @@ async fn silent_peer_times_out() {
 #[tokio::test]
 async fn push_after_a_failure_uses_a_new_connection() {
     let url = peer(vec![b"garbage\r\n\r\n".to_vec(), good()]).await;
-    let mut transport = transport(&url);
+    let transport = transport(&url);
     transport.push(b"push".to_vec()).await.unwrap_err();
     transport.push(b"push".to_vec()).await.unwrap();
 }

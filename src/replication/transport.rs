@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use reqwest::Client;
 use rustls::ClientConfig;
 
@@ -24,7 +25,7 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 /// A peer gets more time to answer a large push. Otherwise it would get the push again while it still applies it.
 const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// Reaches one peer over one connection at a time.
+/// Reaches one peer. Each exchange that is under way has a connection of its own, which later ones use again.
 pub(super) struct Transport {
     url: String,
     calls: PeerCalls,
@@ -33,9 +34,9 @@ pub(super) struct Transport {
     #[cfg(target_os = "linux")]
     unacknowledged_timeout: Duration,
     connector: Connector,
-    /// The connection, and the TLS settings it was made with. Dropped after every failure: a cut network sends no
+    /// The connections, and the TLS settings they were made with. Dropped after every failure: a cut network sends no
     /// reset, and another node may have the address by now.
-    client: Option<(Client, Arc<ClientConfig>)>,
+    client: Mutex<Option<(Client, Arc<ClientConfig>)>>,
 }
 
 impl Transport {
@@ -48,19 +49,19 @@ impl Transport {
             #[cfg(target_os = "linux")]
             unacknowledged_timeout: options.unacknowledged_timeout,
             connector,
-            client: None,
+            client: Mutex::default(),
         }
     }
 
     /// Sends one push and waits for its answer.
-    pub(super) async fn push(&mut self, body: impl Into<CallBody>) -> Result<PushAnswer, PushFailure> {
+    pub(super) async fn push(&self, body: impl Into<CallBody>) -> Result<PushAnswer, PushFailure> {
         let body = body.into();
         let patience = self.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
         self.exchange(CALL, body, patience, message::decode_answer).await
     }
 
     /// Sends one chunk of a state and waits for its answer.
-    pub(super) async fn chunk(&mut self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
+    pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let patience = if is_last { self.install_timeout } else { self.progress_timeout };
         match self.exchange(TRANSFER_CALL, body.into(), patience, state_transfer::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
@@ -68,31 +69,34 @@ impl Transport {
         }
     }
 
-    pub(super) async fn role(&mut self, request: Vec<u8>, patience: Duration) -> Result<RoleReport, PushFailure> {
+    pub(super) async fn role(&self, request: Vec<u8>, patience: Duration) -> Result<RoleReport, PushFailure> {
         self.exchange(ROLE_CALL, request.into(), patience, role::decode).await
     }
 
     /// `patience`: how long the exchange may make no progress.
     async fn exchange<T>(
-        &mut self,
+        &self,
         path: &str,
         body: CallBody,
         patience: Duration,
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {
-        let tls = self.connector.tls();
-        let client = match self.client.take() {
-            // After a change of the TLS settings, the certificates of the connection may no longer be valid.
-            Some((client, by)) if Arc::ptr_eq(&by, &tls) => client,
-            _ => self.connect(&tls)?,
-        };
+        let client = self.client()?;
         let progress = Arc::new(LastProgress::new());
         let (url, connect_timeout) = (self.url.as_str(), self.connector.timeout(&self.url));
         let wire = PeerConnection { client: &client, url, connect_timeout, progress: progress.clone() };
-        let reply = progress.or_stalled(patience, self.calls.call(&wire, path, body)).await?;
-        let answer = decode(&reply.accepted()?)?;
-        self.client = Some((client, tls));
-        Ok(answer)
+        let reply = progress.or_stalled(patience, self.calls.call(&wire, path, body)).await;
+        let answer = reply.and_then(|reply| Ok(decode(&reply.accepted()?)?));
+        answer.inspect_err(|_| *self.client.lock() = None)
+    }
+
+    fn client(&self) -> Result<Client, PushFailure> {
+        let tls = self.connector.tls();
+        match &mut *self.client.lock() {
+            // After a change of the TLS settings, the certificates of a connection may no longer be valid.
+            Some((client, by)) if Arc::ptr_eq(by, &tls) => Ok(client.clone()),
+            slot => Ok(slot.insert((self.connect(&tls)?, tls)).0.clone()),
+        }
     }
 
     fn connect(&self, tls: &ClientConfig) -> Result<Client, PushFailure> {

@@ -235,6 +235,18 @@ pub(super) fn has_one_twice<T: Ord>(items: impl ExactSizeIterator<Item = T>) -> 
     !items.is_sorted_by(|left, right| left < right)
 }
 
+impl<C> Encode<C> for VersionVector {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        write_vector(self).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for VersionVector {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        read_vector("message", from.decode_with(context)?).map_err(decode::Error::message)
+    }
+}
+
 pub(super) fn write_vector(vector: &VersionVector) -> Vec<Dot> {
     vector.entries().collect()
 }

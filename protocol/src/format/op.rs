@@ -48,7 +48,7 @@ struct OpDto<'a> {
     #[b(4)]
     entries: List<'a, Entry>,
     #[n(5)]
-    trace: Option<TraceDto>,
+    trace: Option<TraceContext>,
     #[b(6)]
     idempotency_key: Option<&'a str>,
     #[n(7)]
@@ -79,14 +79,17 @@ struct EntryDto<'a> {
     cause: Option<u8>,
 }
 
-#[derive(Encode, Decode)]
-struct TraceDto {
-    #[n(0)]
-    trace_id: ByteArray<16>,
-    #[n(1)]
-    span_id: ByteArray<8>,
-    #[n(2)]
-    flags: u8,
+impl<C> Encode<C> for TraceContext {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        (ByteArray::from(self.trace_id), ByteArray::from(self.span_id), self.flags).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for TraceContext {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (trace_id, span_id, flags): (ByteArray<16>, ByteArray<8>, u8) = from.decode_with(context)?;
+        Ok(Self { trace_id: trace_id.into(), span_id: span_id.into(), flags })
+    }
 }
 
 impl<C> Encode<C> for Entry {
@@ -173,18 +176,13 @@ impl<'b, C> Decode<'b, C> for Message {
 
 impl<'a> From<&'a Op> for OpDto<'a> {
     fn from(op: &'a Op) -> Self {
-        let trace = op.trace.map(|trace| TraceDto {
-            trace_id: trace.trace_id.into(),
-            span_id: trace.span_id.into(),
-            flags: trace.flags,
-        });
         Self {
             dot: op.dot,
             parents: List::Borrowed(&op.parents),
             deps: List::Borrowed(&op.deps),
             hlc: op.hlc.0,
             entries: List::Borrowed(&op.entries),
-            trace,
+            trace: op.trace,
             idempotency_key: op.idempotency_key.as_deref(),
             request: op.request.as_deref().map(|RequestRecord { hash, sums }| {
                 (hash.to_be_bytes().into(), sums.iter().map(|sum| sum.to_be_bytes().into()).collect())
@@ -199,18 +197,13 @@ impl<'a> From<&'a Op> for OpDto<'a> {
 
 impl From<OpDto<'_>> for Op {
     fn from(dto: OpDto<'_>) -> Self {
-        let trace = dto.trace.map(|trace| TraceContext {
-            trace_id: trace.trace_id.into(),
-            span_id: trace.span_id.into(),
-            flags: trace.flags,
-        });
         Self {
             dot: dto.dot,
             parents: dto.parents.into_vec(),
             deps: dto.deps.into_vec(),
             hlc: Hlc(dto.hlc),
             entries: dto.entries.into_vec(),
-            trace,
+            trace: dto.trace,
             idempotency_key: dto.idempotency_key.map(Into::into),
             request: dto.request.map(|(hash, sums)| {
                 let sums = sums.into_iter().map(|sum| i128::from_be_bytes(sum.into())).collect();

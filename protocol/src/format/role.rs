@@ -4,6 +4,7 @@
 use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
+use crate::causality::VersionVector;
 
 const REPORT: &str = "role report";
 const VERSION: u8 = 1;
@@ -14,7 +15,7 @@ const VERSION: u8 = 1;
 pub struct RoleReport {
     #[n(0)]
     pub node: u32,
-    /// `None` if none is configured. Such a node is never the primary.
+    /// `None` if none is configured.
     #[n(1)]
     pub address: Option<ClientAddress>,
     /// Whether the node accepts writes and has caught up.
@@ -43,9 +44,27 @@ pub struct RoleReport {
     /// The address of its Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
+    /// `None` if it has no ordered databases.
+    #[n(11)]
+    pub order: Option<OrderReport>,
 }
 
 impl RoleReport {
+    /// Whether the node takes part in the choice of the primary.
+    pub fn takes_part(&self) -> bool {
+        self.address.is_some() || self.order.is_some()
+    }
+
+    /// Returns the tenure of its claim.
+    pub(crate) fn tenure(&self) -> Option<Tenure> {
+        let order = self.order.as_ref().filter(|_| self.claims())?;
+        Some(Tenure { node: self.node, boot: order.boot, term: self.term })
+    }
+
+    pub(crate) fn followed(&self) -> Option<Tenure> {
+        self.order.as_ref()?.followed
+    }
+
     pub fn claims(&self) -> bool {
         self.primary == Some(self.node)
     }
@@ -58,6 +77,48 @@ impl RoleReport {
     pub(crate) fn reaches(&self, node: u32) -> bool {
         self.reached.as_ref().is_none_or(|reached| reached.contains(&node))
     }
+}
+
+/// What a node says about its ordered writes.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct OrderReport {
+    #[n(0)]
+    pub settings: OrderedSettings,
+    /// Random bits of the node's process.
+    #[n(1)]
+    pub boot: u64,
+    /// It replies to no write of another tenure.
+    #[n(2)]
+    pub followed: Option<Tenure>,
+    /// The ops that it had when it began to follow.
+    #[n(3)]
+    pub had: VersionVector,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct OrderedSettings {
+    /// A bit for each ordered database; the lowest is for database 0.
+    #[n(0)]
+    pub databases: u16,
+    #[n(1)]
+    pub needs_majority: bool,
+}
+
+impl OrderedSettings {
+    pub fn has(self, database: usize) -> bool {
+        self.databases >> database & 1 == 1
+    }
+}
+
+/// The time for which one claim to the role lasts. Terms alone can repeat, because no node stores them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Tenure {
+    #[n(0)]
+    pub node: u32,
+    #[n(1)]
+    pub boot: u64,
+    #[n(2)]
+    pub term: u64,
 }
 
 /// Where clients reach a port of a node.

@@ -12,6 +12,7 @@
 //! The result is the [`Directory`], from which a node answers Sentinel clients.
 
 mod directory;
+mod handover;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
@@ -25,6 +26,8 @@ use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 use directory::Announcer;
 pub use directory::{Directory, ListedPeer, Primary};
+use handover::Handover;
+pub use handover::{HeldOps, ReplyVerdict, Route, Standing, WriteTicket};
 
 /// Time enough for a round of reports. A node claims the role only when it has been available for so long, so that its
 /// peers know of it. It also waits so long for each peer that may make its claim needless.
@@ -90,13 +93,13 @@ impl RoleView {
 
     /// Whether clients should use a node: it serves, or it is read-only and none is better.
     fn is_available(&self, node: &RoleReport) -> bool {
-        let is_better = |other: &RoleReport| other.is_serving && other.address.is_some();
+        let is_better = |other: &RoleReport| other.is_serving && other.takes_part();
         let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
         node.is_serving || (node.is_read_only == Some(true) && is_last_resort())
     }
 
     fn is_eligible(&self, node: &RoleReport) -> bool {
-        node.address.is_some() && self.is_available(node)
+        node.takes_part() && self.is_available(node)
     }
 
     fn followers(&self, of: &RoleReport) -> usize {
@@ -128,6 +131,7 @@ impl RoleView {
 pub struct RoleChoice {
     view: RoleView,
     announcer: Announcer,
+    handover: Handover,
     decided: MonoMs,
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
@@ -138,7 +142,14 @@ impl RoleChoice {
     pub fn new(own: NodeId, peers: usize) -> Self {
         let own = RoleReport { node: own.0, ..RoleReport::default() };
         let view = RoleView { own, peers: vec![PeerRole::Unasked; peers] };
-        Self { announcer: Announcer::new(peers), view, decided: MonoMs(0), available_since: None, vacant_since: None }
+        Self {
+            announcer: Announcer::new(peers),
+            handover: Handover::default(),
+            view,
+            decided: MonoMs(0),
+            available_since: None,
+            vacant_since: None,
+        }
     }
 
     /// Sets the addresses of the node's Redis port and Sentinel port. Only then does the node take part in the choice.
@@ -180,7 +191,7 @@ impl RoleChoice {
         let since = self.available_since.filter(|_| !was_frozen).unwrap_or(now);
         self.available_since = self.view.is_available(&self.view.own).then_some(since);
         self.decided = now;
-        if self.view.own.address.is_some() {
+        if self.view.own.takes_part() {
             self.choose_primary(now);
         }
         self.announcer.update(now, &self.view);

@@ -1,0 +1,181 @@
+//! The writes of ordered databases on their way to the primary, and their replies. A *bundle* is one request between peers,
+//! with the batches of several clients. The primary keeps nothing between two requests.
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use super::role::Tenure;
+use super::{FormatError, dto};
+use crate::causality::{Dot, VersionVector};
+use crate::replica::TraceContext;
+use crate::types::KeyVersion;
+
+const BUNDLE: &str = "bundle of commands";
+const ANSWER: &str = "answer to a bundle of commands";
+const VERSION: u8 = 1;
+
+/// Without batches, it is the primary's request to a witness.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Bundle {
+    /// The receiver must follow it. No node of another cluster does.
+    #[n(0)]
+    pub tenure: Tenure,
+    /// The ops of the sender. The receiver waits for them.
+    #[n(1)]
+    pub vector: VersionVector,
+    #[n(2)]
+    pub batches: Vec<ForwardedBatch>,
+}
+
+/// Consecutive commands of one client.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ForwardedBatch {
+    #[n(0)]
+    pub steps: Vec<ForwardedStep>,
+    #[n(1)]
+    pub database: u8,
+    #[n(2)]
+    pub speaks_resp3: bool,
+    /// `None` if the client's node has no tokens.
+    #[n(3)]
+    pub rights: Option<ForwardedRights>,
+    #[n(4)]
+    pub watched: Vec<(String, KeyVersion)>,
+    /// The texts of scripts that the primary has asked for.
+    #[n(5)]
+    pub scripts: Vec<ByteVec>,
+    /// The room that the client's node has for the replies.
+    #[n(6)]
+    pub reply_bytes: usize,
+    /// Whether it has a bundle of its own, and so may wait or take long.
+    #[n(7)]
+    pub is_alone: bool,
+    #[n(8)]
+    pub trace: Option<TraceContext>,
+}
+
+impl ForwardedBatch {
+    /// Returns about how many bytes the encoding has.
+    pub fn size(&self) -> usize {
+        const PART_BYTES: usize = 16;
+        let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
+        let watched = self.watched.iter().map(|(key, version)| key.len() + size_of_val(&version[..]));
+        let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
+        size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| PART_BYTES + bytes).sum::<usize>()
+    }
+}
+
+/// A command has each of its words after its length, which is a `u32` with the lowest byte first.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum ForwardedStep {
+    #[n(0)]
+    Command(#[n(0)] ByteVec),
+    /// A command between `MULTI` and `EXEC`.
+    #[n(1)]
+    Queued,
+    #[n(2)]
+    Exec(#[n(0)] Vec<ByteVec>),
+}
+
+impl ForwardedStep {
+    fn commands(&self) -> &[ByteVec] {
+        match self {
+            Self::Command(command) => std::slice::from_ref(command),
+            Self::Queued => &[],
+            Self::Exec(commands) => commands,
+        }
+    }
+}
+
+/// What a client's token allows. The token itself stays at its node.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ForwardedRights {
+    #[n(0)]
+    pub name: String,
+    #[n(1)]
+    pub scopes: Vec<String>,
+    /// `None` stands for all keys.
+    #[n(2)]
+    pub prefixes: Option<Vec<String>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum BundleAnswer {
+    /// The receiver's ops afterwards, and an outcome for each batch.
+    #[n(0)]
+    Accepted(#[n(0)] VersionVector, #[n(1)] Vec<BatchOutcome>),
+    /// Nothing has run. A later attempt may succeed.
+    #[n(1)]
+    Declined,
+    /// Nothing has run, because no majority follows the primary.
+    #[n(2)]
+    NoMajority,
+}
+
+/// In all but the first two, nothing of the batch has run.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum BatchOutcome {
+    #[n(0)]
+    Ran(#[n(0)] BatchReplies),
+    #[n(1)]
+    InDoubt,
+    #[n(2)]
+    Declined,
+    /// With so much room for replies.
+    #[n(3)]
+    NeedsOwnBundle(#[n(0)] usize),
+    /// With the SHA-1 of each, in hexadecimal digits.
+    #[n(4)]
+    NeedsScripts(#[n(0)] Vec<ByteVec>),
+}
+
+/// The replies to the first steps of a batch. The other steps have not run.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct BatchReplies {
+    #[n(0)]
+    pub finished: usize,
+    /// As the client gets them.
+    #[n(1)]
+    pub bytes: ByteVec,
+    /// The codes of the errors among them.
+    #[n(2)]
+    pub errors: Vec<String>,
+    /// The last op of the batch.
+    #[n(3)]
+    pub dot: Option<Dot>,
+    #[n(4)]
+    pub database: u8,
+    /// Whether the client still watches its keys.
+    #[n(5)]
+    pub watches: bool,
+    /// Set if the next step is a blocking command that has found nothing.
+    #[n(6)]
+    pub awaited: Option<AwaitedKeys>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct AwaitedKeys {
+    #[n(0)]
+    pub keys: Vec<String>,
+    /// The number of the type of collection.
+    #[n(1)]
+    pub kind: u8,
+    #[n(2)]
+    pub timeout_ms: u64,
+}
+
+pub fn encode_bundle(bundle: &Bundle) -> Vec<u8> {
+    dto::seal_with_room(VERSION, dto::length(bundle), bundle)
+}
+
+pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, FormatError> {
+    dto::open(BUNDLE, VERSION, bytes)
+}
+
+pub fn encode_answer(answer: &BundleAnswer) -> Vec<u8> {
+    dto::seal_with_room(VERSION, dto::length(answer), answer)
+}
+
+pub fn decode_answer(bytes: &[u8]) -> Result<BundleAnswer, FormatError> {
+    dto::open(ANSWER, VERSION, bytes)
+}
