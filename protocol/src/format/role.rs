@@ -84,7 +84,7 @@ impl RoleReport {
 pub struct OrderReport {
     #[n(0)]
     pub settings: OrderedSettings,
-    /// Random bits of the node's process.
+    /// Random bits of the node's process. They also change when it loses the majority that it needs.
     #[n(1)]
     pub boot: u64,
     /// It replies to no write of another tenure.
@@ -93,6 +93,9 @@ pub struct OrderReport {
     /// The ops that it had when it began to follow.
     #[n(3)]
     pub had: VersionVector,
+    /// Whether it can't store new ops soon, and so is no witness.
+    #[n(4)]
+    pub is_lagging: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]

@@ -143,7 +143,7 @@ impl Announcer {
 
     /// Returns the available peer that answers fastest. An earlier choice stays while that peer is available.
     fn substitute(&self, view: &RoleView) -> Option<ClientAddress> {
-        let eligible = view.answers().filter(|(report, _)| view.is_eligible(report));
+        let eligible = view.answers().filter(|(report, _)| report.address.is_some() && view.is_available(report));
         let best = eligible.min_by_key(|(report, took)| (report.address != self.directory.substitute, *took));
         best.and_then(|(report, _)| report.address.clone())
     }

@@ -7,14 +7,24 @@
 //! 3. A new primary runs nothing until each peer that it reaches follows it, and it has all that the peer had then.
 //! 4. A node that follows a new tenure gives up its open writes. It first lets them finish if the old primary still answers.
 //! 5. Only reports about the primary's present tenure count.
+//!
+//! Rules 2 and 3 make an exception for a peer that is *apart*: it is not linked with this node, or it keeps a primary that
+//! reaches other nodes than this node does. That is a partition. But old reports look the same after a crash or a restart.
+//! So rule 3 makes the exception only when this node has lost no link for [`SETTLE_MS`], or for the last primary if that is away.
+//!
+//! With the majority setting, a tenure begins only when a majority follows it. It ends when that majority is lost or the
+//! primary was frozen, because another primary may have written. The claim stays, and its next tenure begins by rule 3.
 
-use super::{PeerRole, RoleChoice, RoleView};
+use super::{FROZEN_MS, PeerRole, RoleChoice, RoleView};
 use crate::causality::{Ancestry, VersionVector};
 use crate::format::role::{OrderReport, OrderedSettings, RoleReport, Tenure};
 use crate::replica::{LinkId, MonoMs};
 
-/// How long the open writes of a tenure may delay the next one.
-const FINISH_MS: u64 = 2_000;
+/// How long the open writes of a tenure may delay the next one, while its primary is linked. A script can take 5 s.
+const FINISH_MS: u64 = 10_000;
+
+/// Time for a call that was under way to fail, and for the next one to bring a report.
+const SETTLE_MS: u64 = 1_500;
 
 /// What a node does with a new ordered write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,9 +60,10 @@ pub struct WriteTicket {
 }
 
 /// What a node does with a reply that is ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplyVerdict {
     Send,
+    #[default]
     Wait,
     /// The write is in doubt: the node closes the client's connection.
     GiveUp,
@@ -64,9 +75,9 @@ pub struct Standing {
     pub route: Route,
     /// `None` while the node follows no tenure.
     pub ticket: Option<WriteTicket>,
-    /// The peers that follow this node.
+    /// The peers that follow this node and store its ops.
     pub witnesses: Vec<LinkId>,
-    needs_majority: bool,
+    unwitnessed: ReplyVerdict,
 }
 
 impl Standing {
@@ -83,34 +94,41 @@ impl Standing {
 
     /// Decides about a write of the primary's own client, for as long as no witness has confirmed it.
     pub fn without_witness(&self, ticket: WriteTicket) -> ReplyVerdict {
-        if self.ticket != Some(ticket) {
-            ReplyVerdict::GiveUp
-        } else if !self.witnesses.is_empty() {
-            ReplyVerdict::Wait
-        } else if self.needs_majority {
-            ReplyVerdict::GiveUp
-        } else {
-            ReplyVerdict::Send
-        }
+        if self.ticket == Some(ticket) { self.unwitnessed } else { ReplyVerdict::GiveUp }
     }
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
     standing: Standing,
+    needs_majority: bool,
     rounds: u64,
     open_writes: usize,
     /// Since when the followed tenure is not that of the chosen primary.
     finishing_since: Option<MonoMs>,
     /// Whether rule 3 has let this node's tenure begin.
     has_begun: bool,
+    /// The last peer that this node has followed.
+    predecessor: Option<u32>,
+    /// For each peer, whether it was linked at the last update. One that was not asked yet counts as linked.
+    linked: Vec<bool>,
+    link_lost: MonoMs,
+    updated: MonoMs,
 }
 
 impl RoleChoice {
     /// Turns ordered databases on. `boot` are random bits of this process.
     pub fn order(&mut self, settings: OrderedSettings, boot: u64) {
-        self.view.own.order = Some(OrderReport { settings, boot, followed: None, had: VersionVector::new() });
-        self.handover.standing.needs_majority = settings.needs_majority;
+        let had = VersionVector::new();
+        self.view.own.order = Some(OrderReport { settings, boot, followed: None, had, is_lagging: false });
+        self.handover.needs_majority = settings.needs_majority;
+    }
+
+    /// Says whether this node catches up, or can't store the ops of its peers. No primary then waits for it as a witness.
+    pub fn set_lagging(&mut self, is_lagging: bool) {
+        if let Some(order) = &mut self.view.own.order {
+            order.is_lagging = is_lagging;
+        }
     }
 
     pub fn standing(&self) -> &Standing {
@@ -135,32 +153,85 @@ impl RoleChoice {
         self.view.all_reports().filter_map(RoleReport::followed).any(|tenure| tenure.node == self.view.own.node)
     }
 
-    /// Applies the rules. It must be called after each [`decide`](Self::decide).
+    /// Applies the rules. It must be called after each [`decide`](Self::decide), and both ten times a second while a write
+    /// waits for a route.
     pub fn hand_over(&mut self, now: MonoMs, held: HeldOps) {
         let Self { view, handover, .. } = self;
         if view.own.order.is_none() {
             return;
         }
-        let chosen = view.all_reports().find(|it| Some(it.node) == view.own.primary).and_then(RoleReport::tenure);
+        handover.note_links(now, view);
+        handover.end_without_majority(now, view);
+        handover.updated = now;
+        let chosen = view.primary_of(&view.own).and_then(RoleReport::tenure);
         if view.own.followed() == chosen {
             handover.finishing_since = None;
         } else if handover.may_leave(now, view) {
             handover.follow(chosen, view, held);
         }
-        let own_tenure = view.own.followed().filter(|tenure| tenure.node == view.own.node);
-        handover.standing.witnesses = links(view, |peer| own_tenure.is_some() && peer.followed() == own_tenure);
-        handover.has_begun |= own_tenure.is_some_and(|tenure| may_begin(tenure, view, held));
+        handover.standing.witnesses.clear();
+        handover.standing.witnesses.extend(view.witnesses());
+        if view.own_tenure().is_some() {
+            handover.has_begun = handover.has_begun || handover.may_begin(view, held);
+            handover.standing.unwitnessed = handover.unwitnessed(view);
+        }
         handover.standing.route = handover.route(view);
     }
 }
 
 impl Handover {
+    pub(super) fn new(peers: usize) -> Self {
+        Self { linked: vec![true; peers], ..Self::default() }
+    }
+
+    fn note_links(&mut self, now: MonoMs, view: &RoleView) {
+        for (peer, was_linked) in view.peers.iter().zip(&mut self.linked) {
+            let is_linked = match peer {
+                PeerRole::Unasked => true,
+                PeerRole::Away { .. } => false,
+                PeerRole::Answered { report, .. } => view.is_linked(report),
+            };
+            if *was_linked && !is_linked {
+                self.link_lost = now;
+            }
+            *was_linked = is_linked;
+        }
+    }
+
+    fn is_settled(&self) -> bool {
+        self.updated.since(self.link_lost) >= SETTLE_MS
+    }
+
+    fn are_enough(&self, followers: usize) -> bool {
+        !self.needs_majority || 2 * (followers + 1) > self.linked.len() + 1
+    }
+
+    /// Ends this node's tenure as a restart would. A higher term would make its claim stronger.
+    fn end_without_majority(&self, now: MonoMs, view: &mut RoleView) {
+        if view.own_tenure().is_none() {
+            return;
+        }
+        let was_frozen = now.since(self.updated) >= FROZEN_MS;
+        let followers = if was_frozen { 0 } else { view.witnesses().count() };
+        if (self.has_begun || was_frozen)
+            && !self.are_enough(followers)
+            && let Some(order) = &mut view.own.order
+        {
+            order.boot = order.boot.wrapping_add(1);
+        }
+    }
+
+    /// Rule 4.
     fn may_leave(&mut self, now: MonoMs, view: &RoleView) -> bool {
         let Some(old) = view.own.followed() else { return true };
         let since = *self.finishing_since.get_or_insert(now);
-        let is_its_process = |it: &&RoleReport| it.order.as_ref().is_some_and(|order| order.boot == old.boot);
-        let Some(primary) = view.all_reports().find(is_its_process) else { return true };
-        let needs_witness = primary.node != view.own.node && primary.followed() == Some(old);
+        let is_its_process =
+            |it: &&RoleReport| it.node == old.node && it.order.as_ref().is_some_and(|order| order.boot == old.boot);
+        let Some(primary) = view.all_reports().find(is_its_process).filter(|it| view.is_linked(it)) else {
+            return true;
+        };
+        let is_finishing = primary.followed() == Some(old) && primary.tenure() != Some(old);
+        let needs_witness = primary.node != view.own.node && is_finishing;
         (self.open_writes == 0 && !needs_witness) || now.since(since) >= FINISH_MS
     }
 
@@ -169,6 +240,9 @@ impl Handover {
             order.followed = tenure;
             order.had = held.vector.clone();
         }
+        if let Some(tenure) = tenure.filter(|tenure| tenure.node != view.own.node) {
+            self.predecessor = Some(tenure.node);
+        }
         self.rounds += 1;
         self.standing.ticket = tenure.map(|tenure| WriteTicket { tenure, round: self.rounds });
         self.open_writes = 0;
@@ -176,30 +250,92 @@ impl Handover {
         self.has_begun = false;
     }
 
+    /// Rule 3.
+    fn may_begin(&self, view: &RoleView, held: HeldOps) -> bool {
+        let is_ready = |peer: &PeerRole| match peer {
+            PeerRole::Unasked => false,
+            PeerRole::Away { last } => {
+                self.is_settled() || last.as_ref().is_some_and(|last| Some(last.node) == self.predecessor)
+            }
+            PeerRole::Answered { report, .. } => match &report.order {
+                None => true,
+                Some(order) if view.is_follower(report) => held.include(&order.had),
+                Some(_) => self.is_settled() && view.is_apart(report),
+            },
+        };
+        view.peers.iter().all(is_ready) && self.are_enough(self.standing.witnesses.len())
+    }
+
+    /// Rule 2.
+    fn unwitnessed(&self, view: &RoleView) -> ReplyVerdict {
+        if !self.standing.witnesses.is_empty() {
+            ReplyVerdict::Wait
+        } else if view.possible_witnesses() == 0 {
+            ReplyVerdict::Send
+        } else if self.finishing_since.is_none() {
+            ReplyVerdict::Wait
+        } else if view.own.is_serving {
+            // It has given way to a rival, which may have written.
+            ReplyVerdict::GiveUp
+        } else {
+            // No peer will follow it any more, but the next primary waits for its ops.
+            ReplyVerdict::Send
+        }
+    }
+
     fn route(&self, view: &RoleView) -> Route {
-        if let Some(older) = view.peer_reports().find(|peer| peer.reached.is_none()) {
+        if let Some(older) = view.older_peer() {
             return Route::OlderPeer(older.node);
         }
         let Some(tenure) = view.own.followed().filter(|_| self.finishing_since.is_none()) else { return Route::Wait };
-        match links(view, |peer| peer.node == tenure.node).first() {
-            Some(link) => Route::Peer(*link),
-            None if !self.has_begun => Route::Wait,
-            None if self.standing.needs_majority && !view.has_majority(&view.own) => Route::NoMajority,
-            None => Route::Here,
+        match view.links(|peer| peer.node == tenure.node).next() {
+            Some(link) => Route::Peer(link),
+            None if self.has_begun => Route::Here,
+            None if self.is_settled() && !self.are_enough(view.possible_witnesses()) => Route::NoMajority,
+            None => Route::Wait,
         }
     }
 }
 
-/// Rule 3.
-fn may_begin(tenure: Tenure, view: &RoleView, held: HeldOps) -> bool {
-    view.peer_reports().all(|peer| match &peer.order {
-        Some(order) => order.followed == Some(tenure) && held.include(&order.had),
-        None => true,
-    })
+impl RoleView {
+    fn primary_of(&self, node: &RoleReport) -> Option<&RoleReport> {
+        self.all_reports().find(|report| Some(report.node) == node.primary)
+    }
+
+    fn own_tenure(&self) -> Option<Tenure> {
+        self.own.followed().filter(|tenure| tenure.node == self.own.node)
+    }
+
+    /// Rule 5.
+    fn is_follower(&self, peer: &RoleReport) -> bool {
+        self.own_tenure().is_some_and(|tenure| peer.followed() == Some(tenure))
+    }
+
+    /// Of two rivals that reach the same nodes, one gives way. Other rivals may each count more followers for themselves.
+    fn is_apart(&self, peer: &RoleReport) -> bool {
+        let reaches_the_same = |rival: &RoleReport| {
+            rival.reached.as_ref().map(Vec::len) == Some(self.peer_reports().count())
+                && self.all_reports().all(|other| other.node == rival.node || rival.reaches(other.node))
+        };
+        !self.is_linked(peer) || (peer.primary.is_some() && !self.primary_of(peer).is_some_and(reaches_the_same))
+    }
+
+    fn witnesses(&self) -> impl Iterator<Item = LinkId> {
+        self.links(|peer| self.is_follower(peer) && can_witness(peer))
+    }
+
+    /// Counts the witnesses, and the peers that may soon be some.
+    fn possible_witnesses(&self) -> usize {
+        self.peer_reports().filter(|peer| can_witness(peer) && !self.is_apart(peer)).count()
+    }
+
+    fn links(&self, is_wanted: impl Fn(&RoleReport) -> bool) -> impl Iterator<Item = LinkId> {
+        let is_wanted =
+            move |index: &usize| matches!(&self.peers[*index], PeerRole::Answered { report, .. } if is_wanted(report));
+        (0..self.peers.len()).filter(is_wanted).map(LinkId)
+    }
 }
 
-fn links(view: &RoleView, is_wanted: impl Fn(&RoleReport) -> bool) -> Vec<LinkId> {
-    let is_wanted =
-        |index: &usize| matches!(&view.peers[*index], PeerRole::Answered { report, .. } if is_wanted(report));
-    (0..view.peers.len()).filter(is_wanted).map(LinkId).collect()
+fn can_witness(peer: &RoleReport) -> bool {
+    peer.order.as_ref().is_some_and(|order| !order.is_lagging)
 }

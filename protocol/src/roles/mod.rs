@@ -9,6 +9,13 @@
 //! up for it until it has a majority, and then no claim is stronger. Without the condition in rule 3, one-way cuts in a
 //! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
 //!
+//! Ordered databases add two rules:
+//!
+//! 4. A node with ordered databases counts only the claims of *linked* peers: those that it reaches, and that reach it.
+//!    Its writes travel one way, and their ops the other.
+//! 5. A primary has two *duties*: Sentinel clients need its address, and ordered writes need its setting. A node counts only
+//!    claims with all duties that it has itself, and a claim with more duties is always stronger.
+//!
 //! The result is the [`Directory`], from which a node answers Sentinel clients.
 
 mod directory;
@@ -110,10 +117,41 @@ impl RoleView {
         2 * (self.followers(claim) + 1) > self.peers.len() + 1
     }
 
+    /// Returns a peer of release 0.3.0. It knows neither rule 4 nor rule 5, so no node applies them beside it.
+    fn older_peer(&self) -> Option<&RoleReport> {
+        self.peer_reports().find(|peer| peer.reached.is_none())
+    }
+
+    fn orders(&self, node: &RoleReport) -> bool {
+        node.order.is_some() && self.older_peer().is_none()
+    }
+
+    fn is_linked(&self, node: &RoleReport) -> bool {
+        node.node == self.own.node || node.reaches(self.own.node)
+    }
+
+    /// Rules 4 and 5.
+    fn may_follow(&self, node: &RoleReport) -> bool {
+        let suits_sentinel = self.own.address.is_none() || node.address.is_some();
+        let suits_writes = !self.orders(&self.own) || (self.orders(node) && self.is_linked(node));
+        suits_sentinel && suits_writes && self.is_eligible(node)
+    }
+
+    /// Returns how long this node leaves a vacant role to its peers.
+    fn claim_delay_ms(&self) -> u64 {
+        // A peer with a lower id comes first. A peer that still has a primary may be right.
+        let goes_first =
+            |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
+        let delay_ms = CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64;
+        // Ordered writes wait meanwhile, so all peers share one delay. The handover makes a needless claim harmless.
+        if self.orders(&self.own) { delay_ms / self.peers.len().max(1) as u64 } else { delay_ms }
+    }
+
     /// Returns the claim that this node keeps or follows.
     fn best_claim(&self) -> Option<&RoleReport> {
-        let claims = || self.all_reports().filter(|report| report.claims() && self.is_eligible(report));
-        let strength = |claim: &&RoleReport| (self.followers(claim), claim.term, Reverse(claim.node));
+        let claims = || self.all_reports().filter(|report| report.claims() && self.may_follow(report));
+        let duties = |claim: &RoleReport| (claim.address.is_some(), self.orders(claim));
+        let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
             // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
@@ -144,7 +182,7 @@ impl RoleChoice {
         let view = RoleView { own, peers: vec![PeerRole::Unasked; peers] };
         Self {
             announcer: Announcer::new(peers),
-            handover: Handover::default(),
+            handover: Handover::new(peers),
             view,
             decided: MonoMs(0),
             available_since: None,
@@ -206,11 +244,7 @@ impl RoleChoice {
         let is_known = self.available_since.is_some_and(|since| now.since(since) >= CLAIM_DELAY_MS);
         let may_claim = view.own.primary.is_none() && is_known && view.unasked() == 0;
         self.vacant_since = may_claim.then(|| self.vacant_since.unwrap_or(now));
-        // A peer with a lower id comes first. A peer that still has a primary may be right.
-        let goes_first =
-            |peer: &&RoleReport| peer.primary.is_some() || (view.is_eligible(peer) && peer.node < view.own.node);
-        let delay_ms = CLAIM_DELAY_MS * view.peer_reports().filter(goes_first).count() as u64;
-        if self.vacant_since.take_if(|since| now.since(*since) >= delay_ms).is_some() {
+        if self.vacant_since.take_if(|since| now.since(*since) >= view.claim_delay_ms()).is_some() {
             view.own.primary = Some(view.own.node);
             view.own.term = view.own.term.saturating_add(1);
         }
