@@ -6,7 +6,7 @@
 //! another began.
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
-//! of strings, counters, hashes and sets.
+//! of strings, counters, hashes and sets. [`ordered`] judges the writes of ordered databases.
 
 mod build;
 pub mod data_types;
@@ -16,6 +16,7 @@ pub mod history;
 mod model;
 mod nodes;
 mod order;
+pub mod ordered;
 mod origins;
 mod properties;
 mod replaced;

@@ -196,6 +196,19 @@ pub const TYPES: &[&str] = &[
     "double pop",
 ];
 
+/// The situations that must occur in schedules for ordered databases.
+pub const ORDERED: &[&str] = &[
+    "reply to a forwarded write",
+    "reply with a witness",
+    "reply without a witness",
+    "bundle declined",
+    "write in doubt",
+    "write refused: no majority",
+    "write finished at a draining primary",
+    "watched key changed",
+    "two primaries at once",
+];
+
 /// How often each situation occurred.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
@@ -203,7 +216,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
+            [ORDERED, TYPES, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -233,6 +246,7 @@ impl Coverage {
             Suite::Extended => &[EXPECTED, EXTENDED],
             Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
             Suite::Types => &[TYPES],
+            Suite::Ordered => &[ORDERED],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))
     }

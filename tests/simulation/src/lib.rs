@@ -7,6 +7,7 @@
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
 //! - [`data_types`]: a second, smaller simulation for counters and collections, with its own schedules.
+//! - [`ordered`]: a third one for ordered databases, with the choice of the primary.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!
@@ -17,6 +18,7 @@ pub mod coverage;
 pub mod data_types;
 pub mod machine;
 pub mod network;
+pub mod ordered;
 pub mod recorder;
 pub mod records;
 pub mod schedule;
@@ -41,6 +43,7 @@ pub enum Suite {
     Extended,
     Messages,
     Types,
+    Ordered,
 }
 
 impl Suite {
@@ -51,6 +54,7 @@ impl Suite {
             Self::Extended => schedule::generate_extended(seed).steps.len(),
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
+            Self::Ordered => ordered::plan::generate(seed).steps.len(),
         }
     }
 
@@ -60,6 +64,7 @@ impl Suite {
             Self::Plain => schedule::generate(seed),
             Self::Extended => schedule::generate_extended(seed),
             Self::Messages => schedule::generate_with_messages(seed),
+            Self::Ordered => return ordered::play(&ordered::plan::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

@@ -22,6 +22,9 @@ struct Arguments {
     /// Play extended schedules whose clients also publish messages.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types"])]
     messages: bool,
+    /// Play schedules with ordered databases, and hold their replies against one Redis.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages"])]
+    ordered: bool,
 }
 
 #[derive(Subcommand)]
@@ -55,11 +58,12 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages } = Arguments::parse();
+    let Arguments { command, extended, types, messages, ordered } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
+        _ if ordered => Suite::Ordered,
         _ => Suite::Plain,
     };
     match command {
@@ -193,6 +197,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
         Suite::Extended => " --extended",
         Suite::Messages => " --messages",
         Suite::Types => " --types",
+        Suite::Ordered => " --ordered",
     };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
 }
