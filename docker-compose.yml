@@ -41,6 +41,9 @@ x-environment: &environment
   CAUSEWAY_LISTEN: 0.0.0.0:8000
   # Published as 6390 to 6392, so that a Redis on the host keeps its port.
   CAUSEWAY_REDIS_LISTEN: 0.0.0.0:6379
+  # See docs/redis/ordered.md.
+  CAUSEWAY_REDIS_ORDERED: ${CAUSEWAY_REDIS_ORDERED:-}
+  CAUSEWAY_REDIS_ORDERED_MAJORITY: ${CAUSEWAY_REDIS_ORDERED_MAJORITY:-}
   # Containers on `edge` may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .edge
   CAUSEWAY_SECRET_FILE: /run/causeway/secret

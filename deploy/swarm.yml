@@ -40,6 +40,9 @@ x-environment: &environment
     2=http://node2.${CAUSEWAY_REPLICATION_NETWORK:-replication}:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
   CAUSEWAY_REDIS_LISTEN: 0.0.0.0:6379
+  # See docs/redis/ordered.md.
+  CAUSEWAY_REDIS_ORDERED: ${CAUSEWAY_REDIS_ORDERED:-}
+  CAUSEWAY_REDIS_ORDERED_MAJORITY: ${CAUSEWAY_REDIS_ORDERED_MAJORITY:-}
   # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge}
   CAUSEWAY_SECRET_FILE: /run/secrets/causeway-secret

@@ -141,6 +141,22 @@ def test_clients_reach_the_optional_sentinel_port(everything: Documents) -> None
     assert admitted == [[{"podSelector": {"matchLabels": {"causeway-client": "true"}}}]]
 
 
+@pytest.mark.parametrize(
+    ("value", "databases"),
+    [("all", "all"), ([0, 15], "0,15"), ("0, 2", "0,2"), (0, "0")] + [(off, None) for off in ("none", "", (), None)],
+)
+def test_ordered_databases_reach_the_nodes(value: Any, databases: str | None) -> None:
+    settings = variables(documents(template({"redis": {"ordered": value}})))
+    assert settings.get("CAUSEWAY_REDIS_ORDERED") == databases
+    assert "CAUSEWAY_REDIS_ORDERED_MAJORITY" not in settings
+
+
+def test_ordered_majority_counts_the_nodes_of_all_sites() -> None:
+    values = {"replicas": 1, "site": {"peers": {"10": "west:7000", "20": "south:7000"}}}
+    settings = variables(documents(template(values, "--set", "redis.ordered={0,2},redis.orderedMajority=true")))
+    assert (settings["CAUSEWAY_REDIS_ORDERED"], settings["CAUSEWAY_REDIS_ORDERED_MAJORITY"]) == ("0,2", "1")
+
+
 def test_only_nodes_and_sites_reach_the_peer_port(everything: Documents) -> None:
     policies = [document["spec"] for (kind, _), document in everything.items() if kind == "NetworkPolicy"]
     assert all(policy["podSelector"] == NODES for policy in policies)
@@ -180,6 +196,13 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"redis": {"advertise": "the-same-for-all:6379"}}, "advertise"),
         ({"redis": {"enabled": False, "sentinel": {"enabled": True}}}, "needs the Redis port"),
         ({"redis": {"advertise": "host:639{id}", "sentinel": {"enabled": True}}}, "redis.sentinel.advertise"),
+        ({"redis": {"ordered": True}}, "ordered"),
+        ({"redis": {"ordered": [16]}}, "ordered"),
+        ({"redis": {"ordered": "all,1"}}, "ordered"),
+        ({"redis": {"ordered": 0, "enabled": False}}, "needs the Redis port"),
+        ({"redis": {"orderedMajority": True}}, "needs ordered databases"),
+        ({"redis": {"ordered": "all", "orderedMajority": True}, "removed": [2]}, "three nodes"),
+        ({"settings": {"CAUSEWAY_REDIS_ORDERED": "all"}}, "CAUSEWAY_REDIS_ORDERED"),
         ({"settings": {"CAUSEWAY_SENTINEL_LISTEN": "0.0.0.0:1"}}, "CAUSEWAY_SENTINEL_LISTEN"),
         ({"podLabels": {"app.kubernetes.io/name": "other"}}, "app.kubernetes.io/name"),
         ({"settings": {"CAUSEWAY_PEERS": "0=http://a:1"}}, "CAUSEWAY_PEERS"),

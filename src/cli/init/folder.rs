@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use config::{Config, ConfigError, File, FileFormat};
+use config::{Config, ConfigError, File, FileFormat, Value};
 use serde::Deserialize;
 
 use super::authority::IssuedCertificate;
 use super::host::SiteHost;
+use super::ordered::{self, OrderedArgs};
 use super::plan::FilePlan;
 use super::read_text;
 use crate::cli::failure::CliError;
@@ -38,7 +39,7 @@ pub(super) struct SharedFiles {
     pub(super) tokens: String,
 }
 
-/// The settings that say who a node is, and who its peers are.
+/// The settings that say who a node is, who its peers are, and which databases they order.
 #[derive(Clone, Default, Deserialize)]
 pub(super) struct MemberSettings {
     pub(super) node_id: u32,
@@ -48,9 +49,22 @@ pub(super) struct MemberSettings {
     removed: BTreeSet<u32>,
     #[serde(default)]
     hosts: Vec<String>,
+    #[serde(default)]
+    redis_ordered: Value,
+    #[serde(default)]
+    redis_ordered_majority: u8,
 }
 
 impl MemberSettings {
+    /// Returns the settings of a cluster that has no members yet.
+    pub(super) fn new_cluster(order: &OrderedArgs) -> Self {
+        Self {
+            redis_ordered: Value::from(order.ordered.as_str()),
+            redis_ordered_majority: u8::from(order.ordered_majority),
+            ..Self::default()
+        }
+    }
+
     fn parse(text: &str) -> Result<Self, ConfigError> {
         let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
         Config::builder().add_source(file).build()?.try_deserialize()
@@ -147,13 +161,20 @@ impl HostFolder {
         names.into_iter().collect()
     }
 
-    pub(super) fn check_same_members(&self, other: &Self) -> Result<(), CliError> {
+    pub(super) fn check_same_cluster(&self, other: &Self) -> Result<(), CliError> {
         let (ours, theirs) = (&self.settings, &other.settings);
-        if BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers) && ours.removed == theirs.removed {
+        let has_same_peers = BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers);
+        let difference = if !has_same_peers || ours.removed != theirs.removed {
+            "peers or removed"
+        } else if ordered::setting_text(&ours.redis_ordered) != ordered::setting_text(&theirs.redis_ordered) {
+            "redis_ordered"
+        } else if ours.redis_ordered_majority != theirs.redis_ordered_majority {
+            "redis_ordered_majority"
+        } else {
             return Ok(());
-        }
+        };
         Err(CliError::Usage(format!(
-            "{} and {} differ in peers or removed: make them equal, or delete the folder of a removed node",
+            "{} and {} differ in {difference}: make them equal, or delete the folder of a removed node",
             other.file(CONFIG).display(),
             self.file(CONFIG).display()
         )))
@@ -183,6 +204,8 @@ impl HostFolder {
             cluster = settings.cluster.as_deref().unwrap_or("causeway"),
             peers = peers.join("\n"),
             removed = Vec::from_iter(&settings.removed),
+            redis_ordered = ordered::setting_text(&settings.redis_ordered),
+            redis_ordered_majority = settings.redis_ordered_majority,
             peer_listen = host.listen(PEER_PORT),
             listen = host.listen(CLIENT_PORT),
             redis_listen = host.listen(REDIS_PORT),

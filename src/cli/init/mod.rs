@@ -6,6 +6,7 @@
 mod authority;
 mod folder;
 mod host;
+mod ordered;
 mod plan;
 
 use std::fs;
@@ -18,6 +19,7 @@ use self::folder::{
     CA, CLIENT_PORT, COMPOSE, CONFIG, HostFolder, MemberSettings, NODE_FILES, SECRET, SharedFiles, TOKENS,
 };
 use self::host::SiteHost;
+use self::ordered::OrderedArgs;
 use self::plan::FilePlan;
 use super::failure::CliError;
 use super::{output, token};
@@ -47,6 +49,8 @@ pub struct InitArgs {
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
+    #[command(flatten)]
+    order: OrderedArgs,
     /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
@@ -76,6 +80,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
             dir.display()
         )));
     }
+    init.order.check(hosts.len())?;
     let (authority, ca) = ClusterAuthority::generate()?;
     let (admin, line) = token::issue("admin", &["read", "write", "status", "admin"].map(String::from), &[])?;
     let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
@@ -86,7 +91,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     plan.create(ADMIN_TOKEN, admin + "\n");
     plan.create(CLIENT_ENV, client_environment(dir, hosts)?);
     let shared = SharedFiles { ca, secret, tokens: line + "\n" };
-    for folder in MemberSettings::default().join(hosts)? {
+    for folder in MemberSettings::new_cluster(&init.order).join(hosts)? {
         folder.create(&mut plan, &shared, authority.issue(&folder, &shared.ca, init.days)?);
     }
     plan.write()?;
@@ -105,7 +110,7 @@ fn add(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     let members = HostFolder::read_all(dir)?;
     let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
     let first = &members[0];
-    members.iter().try_for_each(|member| member.check_same_members(first))?;
+    members.iter().try_for_each(|member| member.check_same_cluster(first))?;
     let read = |name| read_text(&dir.join(first.file(name)));
     let shared = SharedFiles { ca: read(CA)?, secret: read(SECRET)?, tokens: read(TOKENS)? };
     let joining = first.settings.join(hosts)?;

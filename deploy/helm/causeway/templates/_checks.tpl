@@ -22,6 +22,17 @@
 {{- fail "all nodes have the same host in redis.advertise, so each needs its own port in redis.sentinel.advertise" }}
 {{- end }}
 {{- end }}
+{{- if and (include "causeway.ordered" .) (not .Values.redis.enabled) }}
+{{- fail "redis.ordered needs the Redis port: set redis.enabled=true" }}
+{{- end }}
+{{- if .Values.redis.orderedMajority }}
+{{- if not (include "causeway.ordered" .) }}
+{{- fail "redis.orderedMajority needs ordered databases: set redis.ordered=all" }}
+{{- end }}
+{{- if lt (add (len $members) (len .Values.site.peers)) 3 }}
+{{- fail "redis.orderedMajority needs three nodes or more" }}
+{{- end }}
+{{- end }}
 {{- range keys .Values.site.peers }}
 {{- if has . $ids }}
 {{- fail (printf "site.peers has the id %s, which belongs to this site; see site.firstId" .) }}

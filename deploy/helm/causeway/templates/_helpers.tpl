@@ -28,6 +28,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ if (.Values.redis.sentinel).enabled }}true{{ end }}
 {{- end }}
 
+{{/* `all`, the numbers of the ordered databases with commas, or empty. The value may be missing, or the number 0. */}}
+{{- define "causeway.ordered" -}}
+{{ join "," .Values.redis.ordered | nospace | replace "none" "" }}
+{{- end }}
+
 {{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
 {{- define "causeway.ids" -}}
 {{- $first := int .Values.site.firstId -}}
@@ -68,6 +73,12 @@ CAUSEWAY_LISTEN: "0.0.0.0:8000"
 CAUSEWAY_PEER_LISTEN: "0.0.0.0:7000"
 {{- if .Values.redis.enabled }}
 CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
+{{- end }}
+{{- with include "causeway.ordered" . }}
+CAUSEWAY_REDIS_ORDERED: {{ quote . }}
+{{- end }}
+{{- if .Values.redis.orderedMajority }}
+CAUSEWAY_REDIS_ORDERED_MAJORITY: "1"
 {{- end }}
 {{- if include "causeway.hasSentinel" . }}
 CAUSEWAY_SENTINEL_LISTEN: "0.0.0.0:26379"

@@ -134,8 +134,13 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--renew", "c"], "--add makes one");
     refuses(&["--renew", "--dir", "other"], "--dir must name");
     refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
+    refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered all");
+    refuses(&["--dir", "new", "--ordered", "all", "--ordered-majority", "a", "b"], "at least 3 hosts");
+    assert!(!place.path("../new").exists());
+    place.edit("b/causeway.toml", "redis_ordered = \"none\"", "redis_ordered = 0");
+    refuses(&["--add", "c"], "differ in redis_ordered");
     place.edit("b/causeway.toml", "removed = []", "removed = [5]");
-    refuses(&["--add", "c"], "make them equal");
+    refuses(&["--add", "c"], "peers or removed: make them equal");
     fs::copy(place.path("a/node-key.pem"), place.path("ca-key.pem")).unwrap();
     refuses(&["--renew"], "does not belong");
     fs::remove_file(place.path("ca-key.pem")).unwrap();
@@ -154,6 +159,29 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
     assert_eq!(place.read("a/causeway.toml"), format!("{edited},\n    \"5=https://b:7000\"]"));
     for line in ["node_id = 5", "cluster = \"x\"", "removed = [4]", "0=https://a:1"] {
         assert!(place.read("b/causeway.toml").contains(line), "{line}");
+    }
+}
+
+#[test]
+fn first_and_added_hosts_get_the_ordered_databases() {
+    let place = InitDirectory::with(&["--ordered", "0, 2", "--ordered-majority", "a", "b", "c"]);
+    place.edit("a/causeway.toml", "= \"0,2\"", "= [0, 2]");
+    place.init_succeeds(&["--add", "d"]);
+    for config in ["b/causeway.toml", "d/causeway.toml"].map(|file| place.read(file)) {
+        assert!(config.contains("\nredis_ordered = \"0,2\"\n"), "{config}");
+        assert!(config.contains("\nredis_ordered_majority = 1\n"), "{config}");
+    }
+}
+
+#[test]
+fn ordered_option_needs_real_databases_and_a_new_cluster() {
+    let place = InitDirectory::with(&["a"]);
+    for (arguments, reason) in [
+        (["--dir=new", "--ordered=0,16", "a"], "numbers from 0 to 15"),
+        (["--add", "--ordered=all", "b"], "cannot be used with"),
+    ] {
+        let run = place.init(&arguments);
+        assert!(run.code == Some(2) && run.err.contains(reason), "{run:?}");
     }
 }
 
