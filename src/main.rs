@@ -43,8 +43,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The source revision, if `deploy/binary` built this program.
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 
-/// A stop takes at most five seconds. These are the limits for requests in progress, the last commit and the last
-/// spans.
+/// A stop takes at most five seconds, after the node has resigned from ordered writes. These are the limits for requests
+/// in progress, the last commit and the last spans.
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
@@ -162,13 +162,11 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
     // The tasks in the sets below (`_watching`, `_senders` and others) stop when this function drops the sets, or with
     // the node.
-    let state_bytes_per_second = NonZero::new(config.replication.state_bytes_per_second);
     let (keys, _watching) = secrets::start(config.secrets.clone(), &config.cluster, &registry);
     let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
-    let options =
-        SenderOptions { state_bytes_per_second, keys: keys.clone(), tls: tls.clone(), ..SenderOptions::default() };
+    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), ..sender_options(&config) };
     let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     let (stop, _) = watch::channel(false);
     let workers = Workers::start(available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
@@ -253,6 +251,9 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
     if let Some(redis) = config.redis_advertise.clone() {
         running.handle.advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
+    if let Some(settings) = config.ordered {
+        running.handle.order(settings, getrandom::u64()?);
+    }
     Ok(running)
 }
 
@@ -264,6 +265,14 @@ fn absolute(path: &Path) -> PathBuf {
 /// Besides what its commands write, an op has the resets of its removals.
 fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
+}
+
+fn sender_options(config: &Config) -> SenderOptions {
+    SenderOptions {
+        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
+        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
+        ..SenderOptions::default()
+    }
 }
 
 fn admission(config: &Config) -> AdmissionLimit {
@@ -320,6 +329,7 @@ async fn finish(
 
 /// Stops accepting requests, waits for those in progress, then stops the node after its last commit.
 async fn stop_node(running: RunningNode, servers: Vec<ListenerTask>, stop: watch::Sender<bool>) -> bool {
+    running.handle.resign().await;
     stop.send_replace(true);
     let stopped = join_all(servers).await;
     let cut: usize = stopped.iter().map(|stopped| stopped.as_ref().map_or(1, |stopped| stopped.cut)).sum();

@@ -1,7 +1,7 @@
 //! What the HTTP API and the Redis protocol report alike about clients' requests: some metrics, and the trace of a write.
 
 use opentelemetry::Context;
-use opentelemetry::trace::{SpanContext, SpanKind, TraceContextExt};
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState};
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
 use prometheus::{
     Histogram, IntCounter, IntCounterVec, Registry, opts, register_histogram_with_registry,
@@ -70,4 +70,15 @@ pub(crate) fn trace_context(span: &SpanContext) -> TraceContext {
         span_id: span.span_id().to_bytes(),
         flags: span.trace_flags().to_u8(),
     }
+}
+
+/// Returns the context of a span at another node, or of an earlier process.
+pub(crate) fn span_context(trace: &TraceContext) -> SpanContext {
+    SpanContext::new(
+        TraceId::from_bytes(trace.trace_id),
+        SpanId::from_bytes(trace.span_id),
+        TraceFlags::new(trace.flags),
+        true,
+        TraceState::default(),
+    )
 }

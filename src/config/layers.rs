@@ -66,6 +66,8 @@ pub const SETTINGS: &[Setting] = &[
         None,
         "HOST:PORT by which clients reach the Redis port; turns on the Sentinel name primary",
     ),
+    setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
+    setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
     setting("sentinel_listen", None, "Address and port for a Redis Sentinel without data commands [default: none]"),
     setting("sentinel_advertise", None, "HOST:PORT by which clients reach it [default: the Redis host, with its port]"),
     setting(

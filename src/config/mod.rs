@@ -6,6 +6,7 @@
 
 mod hosts;
 mod layers;
+mod ordered;
 mod parse;
 mod peers;
 mod problem;
@@ -26,6 +27,7 @@ pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
 
 use crate::causality::NodeId;
+use crate::format::role::OrderedSettings;
 use crate::observability::telemetry::LogFormat;
 use crate::security::auth::{Secrets, Tokens};
 use crate::security::secrets::TlsFiles;
@@ -50,6 +52,8 @@ pub struct Config {
     pub redis_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach it.
     pub redis_advertise: Option<(String, u16)>,
+    /// `None` if no database is ordered.
+    pub ordered: Option<OrderedSettings>,
     /// The address of the port that is only a Sentinel, if there is one.
     pub sentinel_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach it.
@@ -219,6 +223,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
+        ordered: ordered::take(values, redis_listen.is_some(), peers.as_deref()),
         sentinel_listen,
         sentinel_advertise,
         event_flags: values

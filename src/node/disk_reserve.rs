@@ -126,6 +126,11 @@ impl DiskReserve {
         taken.map(drop).map_err(|free| DiskReserveReached { free, min_free })
     }
 
+    /// Whether the last ops of a peer had no room.
+    pub(super) fn refuses_peers(&self) -> bool {
+        self.refuses_peers.load(Ordering::Relaxed)
+    }
+
     pub(super) fn note_installed_state(&self) {
         self.refuses_peers.store(false, Ordering::Relaxed);
         self.asks_for_state.store(false, Ordering::Relaxed);

@@ -1,5 +1,5 @@
 //! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
-//! `messages`, `keyspace_events`, `roles`, `transaction` and `state_transfer` add the methods for their subjects.
+//! `messages`, `keyspace_events`, `roles`, `ordering`, `transaction` and `state_transfer` add the methods for their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use super::history::History;
 use super::inbox::Inbox;
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
+use super::ordering::OrderedWrites;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::roles::Roles;
@@ -58,6 +59,7 @@ pub(super) struct HandleShared {
     pub(super) history: Arc<History>,
     pub(super) peers: PeerReports,
     pub(super) roles: Roles,
+    pub(super) ordering: OrderedWrites,
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) sink: SinkSlot,

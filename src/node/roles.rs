@@ -1,9 +1,10 @@
 //! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
-//! A node with a [`ClientAddress`] asks each peer for its [`RoleReport`] several times a second; `replication` makes the
-//! calls. [`crate::roles`] has the rule. Its result is the [`Directory`], from which the Redis port answers. Nothing
-//! is stored, and no write depends on it.
+//! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
+//! `replication` makes the calls. [`crate::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
+//! answers, and the standing of [ordered writes](super::ordering). Nothing is stored.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,10 +14,10 @@ use super::{NodeHandle, ServiceState};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
-use crate::roles::{Directory, Fitness, RoleChoice};
+use crate::roles::{Directory, Fitness, HeldOps, RoleChoice};
 
 pub(super) struct Roles {
-    choice: Mutex<RoleChoice>,
+    pub(super) choice: Mutex<RoleChoice>,
     directory: watch::Sender<Directory>,
 }
 
@@ -59,6 +60,7 @@ impl NodeHandle {
 
     fn fitness(&self) -> Fitness {
         match self.service_state() {
+            _ if self.shared.ordering.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
             ServiceState::Serving => Fitness::Serving,
             ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
             ServiceState::ReadOnly | ServiceState::Draining | ServiceState::CatchingUp => Fitness::Unfit,
@@ -70,10 +72,15 @@ impl NodeHandle {
         let mut choice = self.shared.roles.choice.lock();
         change(&mut choice);
         let before = choice.report().primary;
-        choice.decide(MonoMs(self.shared.epoch.elapsed().as_millis() as u64), self.fitness());
+        let now = MonoMs(self.shared.epoch.elapsed().as_millis() as u64);
+        choice.decide(now, self.fitness());
+        let view = self.view();
+        choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
+        let standing = choice.standing();
+        self.shared.ordering.standing.send_if_modified(|old| std::mem::replace(old, standing.clone()) != *standing);
         let (report, directory) = (choice.report(), choice.directory());
         if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
-            tracing::info!(term = report.term, "node {primary} is the primary for Sentinel clients");
+            tracing::info!(term = report.term, "node {primary} is the primary");
         }
         self.shared.roles.directory.send_if_modified(|published| {
             let is_new = *published != *directory;

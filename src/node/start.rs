@@ -18,6 +18,7 @@ use super::inbox::Inbox;
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::observer::Observer;
+use super::ordering::OrderedWrites;
 use super::owner::{InProgress, Owner};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
 use super::roles::Roles;
@@ -116,6 +117,7 @@ pub fn start(
     let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
     let shared = HandleShared {
         roles: Roles::new(members.own, orders.len()),
+        ordering: OrderedWrites::default(),
         members,
         commands,
         view,

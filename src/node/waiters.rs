@@ -3,6 +3,9 @@
 //!
 //! A waiter enters and takes its element inside a transaction. So it misses no write: an earlier one is part of the state that
 //! it has read, and a later one wakes it.
+//!
+//! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile the next one has the turn, but only for
+//! further elements.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +18,12 @@ use super::NodeHandle;
 use crate::types::{CollectionType, ElementEntry, Entry, Key};
 
 /// The waiters of one key, by the type that they wait for and by ticket.
-type WaiterQueue = BTreeMap<(CollectionType, u64), Arc<Notify>>;
+type WaiterQueue = BTreeMap<(CollectionType, u64), QueuedWaiter>;
+
+struct QueuedWaiter {
+    signal: Arc<Notify>,
+    is_fetching: bool,
+}
 
 #[derive(Default)]
 pub(super) struct KeyWaiters {
@@ -33,7 +41,8 @@ pub struct Waiter {
 }
 
 fn first(queue: &WaiterQueue, kind: CollectionType) -> Option<(u64, &Notify)> {
-    queue.range((kind, 0)..=(kind, u64::MAX)).next().map(|((_, ticket), signal)| (*ticket, &**signal))
+    let mut waiters = queue.range((kind, 0)..=(kind, u64::MAX));
+    waiters.find(|(_, waiter)| !waiter.is_fetching).map(|((_, ticket), waiter)| (*ticket, &*waiter.signal))
 }
 
 fn wake_first(queue: &WaiterQueue) {
@@ -70,11 +79,37 @@ impl NodeHandle {
 }
 
 impl Waiter {
+    pub fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
+    pub fn kind(&self) -> CollectionType {
+        self.kind
+    }
+
+    /// Returns how many waiters before this one fetch an element of the key; `None` if one before it still waits.
+    pub fn fetchers_before(&self, key: &str) -> Option<usize> {
+        let queues = self.waiters.queues.lock();
+        let before = queues.get(key)?.range((self.kind, 0)..(self.kind, self.ticket));
+        before.map(|(_, waiter)| waiter.is_fetching.then_some(1)).sum()
+    }
+
+    /// Enters the queues as one that fetches or waits, and wakes those who have the turn then.
+    pub fn set_fetching(&self, is_fetching: bool) {
+        let mut queues = self.waiters.queues.lock();
+        for key in &self.keys {
+            let queue = queues.entry(key.clone()).or_default();
+            queue.insert((self.kind, self.ticket), QueuedWaiter { signal: self.signal.clone(), is_fetching });
+            wake_first(queue);
+        }
+    }
+
     /// Enters the queues of its keys, unless it is in them. A waiter that enters again has its old place.
     pub fn enter(&self) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
-            queues.entry(key.clone()).or_default().insert((self.kind, self.ticket), self.signal.clone());
+            let waiter = QueuedWaiter { signal: self.signal.clone(), is_fetching: false };
+            queues.entry(key.clone()).or_default().insert((self.kind, self.ticket), waiter);
         }
     }
 
@@ -84,10 +119,10 @@ impl Waiter {
         for key in &self.keys {
             let Some(queue) = queues.get_mut(key) else { continue };
             let was_first = first(queue, self.kind).is_some_and(|(ticket, _)| ticket == self.ticket);
-            queue.remove(&(self.kind, self.ticket));
+            let was_fetching = queue.remove(&(self.kind, self.ticket)).is_some_and(|waiter| waiter.is_fetching);
             if queue.is_empty() {
                 queues.remove(key);
-            } else if was_first {
+            } else if was_first || was_fetching {
                 wake_first(queue);
             }
         }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::ServerState;
-use super::call::{Call, ClientSession};
+use super::call::{Call, ClientSession, Unfinished};
+use super::commands::CommandSpec;
 use super::error::{CommandError, Need, Reach, Result, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
@@ -15,7 +16,7 @@ use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::turn::{SHORT_STEPS, Turn, TurnPermits};
 use crate::causality::Dot;
-use crate::node::KeyReader;
+use crate::node::{KeyReader, OrderedSettings, Tenure};
 use crate::replica::Write;
 use crate::types::{KeyStates, Keyspace};
 
@@ -31,6 +32,10 @@ pub(super) struct CommandBatch {
     pub(super) permits: TurnPermits,
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<CommandError>,
+    /// Set if it runs at the primary, as an ordered write.
+    pub(super) tenure: Option<Tenure>,
+    /// Whether it may leave a step half done. The batches of other clients must not wait for the rest.
+    pub(super) may_take_parts: bool,
 }
 
 pub(super) struct BatchResult {
@@ -40,6 +45,38 @@ pub(super) struct BatchResult {
     pub(super) reply_memory: ReplyMemory,
     pub(super) session: ClientSession,
     pub(super) dot: Option<Dot>,
+}
+
+impl BatchResult {
+    pub(super) fn empty(session: ClientSession) -> Self {
+        Self { finished: 0, replies: ReplyBuffer::new(), reply_memory: ReplyMemory::default(), session, dot: None }
+    }
+
+    /// Answers each step with the error.
+    pub(super) fn refusal(steps: &[Step], error: &CommandError, session: ClientSession) -> Self {
+        let mut result = Self { finished: steps.len(), ..Self::empty(ClientSession { unfinished: None, ..session }) };
+        for step in steps {
+            result.replies.push_error(&match step.commands().first() {
+                Some(command) => command.blame(error.clone()),
+                None => error.clone(),
+            });
+            result.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
+        }
+        result
+    }
+
+    /// Adds the result of the next steps, whose replies must need no memory of their own.
+    pub(super) fn append(&mut self, later: Self) {
+        self.finished += later.finished;
+        self.replies.append(later.replies);
+        self.session = later.session;
+        self.dot = later.dot.or(self.dot);
+    }
+}
+
+/// A batch that has run, and whose write may not be durable yet.
+pub(super) struct BatchRun {
+    pub(super) result: BatchResult,
     pub(super) permits: TurnPermits,
     /// It is not in the slow log yet, because the staging of the op counts as its time.
     pub(super) last_step: StepTime,
@@ -77,13 +114,12 @@ impl<E: Into<CommandError>> From<E> for Setback {
 
 /// Returns how many of the steps can be one batch.
 pub(super) fn length(steps: &[Step]) -> usize {
-    let runs_alone = |step: &Step| step.commands().iter().any(|command| command.spec.runs_alone());
-    steps.iter().position(runs_alone).map_or(steps.len(), |first| first.max(1))
+    steps.iter().position(|step| step.has(CommandSpec::runs_alone)).map_or(steps.len(), |first| first.max(1))
 }
 
 impl CommandBatch {
     /// Runs the batch on a snapshot.
-    pub(super) fn read(self, counts_keys: bool) -> Result<BatchResult, Setback> {
+    pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun, Setback> {
         let node = &self.server.node;
         let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
         let (result, write) = self.run(&reader)?;
@@ -91,15 +127,16 @@ impl CommandBatch {
         if write.is_empty() { Ok(result) } else { Err(bug().into()) }
     }
 
-    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchResult, Write), Setback> {
+    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, Write), Setback> {
         reader.with_records(|records| self.run_on(reader, records))
     }
 
-    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchResult, Write), Setback> {
-        let Self { server, steps, range, session, reply_memory, permits, write_refusal } = self;
+    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, Write), Setback> {
+        let Self { server, steps, range, session, reply_memory, permits, write_refusal, tenure, may_take_parts } = self;
         let limits = &server.options.limits;
         let mut turn = Turn::new(&server.turns, limits, &permits);
         turn.write_refusal = write_refusal;
+        turn.queues_waiters = tenure.is_none();
         let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(reader.op().unwrap_or_default());
         let mut runner = StepRunner {
             server: &server,
@@ -110,15 +147,20 @@ impl CommandBatch {
             reply_memory,
             stats: BatchStats::new(&server.stats),
             turn: &turn,
+            guards_order: tenure.is_none() && server.forwarding.is_on(),
             finished: 0,
         };
         // On a writer thread, a panic would end the node.
         let result = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()));
         let StepRunner { session, mut keys, replies, reply_memory, stats, finished, .. } = runner;
         let last_step = result.map_err(|error| Setback::after(finished, error))?;
+        if !may_take_parts && matches!(session.unfinished, Some(Unfinished::Flush(_) | Unfinished::Removal(..))) {
+            return Err(Setback::Retry { need: Need::LargeTurn, finished });
+        }
         stats.finish();
         let write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
-        Ok((BatchResult { finished, replies, reply_memory, session, dot: None, permits, last_step }, write))
+        let result = BatchResult { finished, replies, reply_memory, session, dot: None };
+        Ok((BatchRun { result, permits, last_step }, write))
     }
 }
 
@@ -136,6 +178,8 @@ struct StepRunner<'a> {
     reply_memory: ReplyMemory,
     stats: BatchStats<'a>,
     turn: &'a Turn<'a>,
+    /// Whether steps that write must stay out of the ordered databases.
+    guards_order: bool,
     /// How many steps have their reply.
     finished: usize,
 }
@@ -170,6 +214,8 @@ impl StepRunner<'_> {
         if !self.turn.is_long() && step.commands().iter().all(only_reads) {
             self.turn.last_step.set(Some(self.keys.steps() + SHORT_STEPS));
         }
+        let is_barred = self.guards_order && step.has(CommandSpec::writes_keys);
+        self.turn.barred.set(if is_barred { self.server.forwarding.settings } else { OrderedSettings::default() });
         match step {
             Step::Command(command) => self.command(command, None)?,
             Step::Queued => self.replies.push(&Reply::Status("QUEUED"), self.session.resp),

@@ -40,7 +40,7 @@ pub(super) struct ClientSession {
     pub(super) hears_sentinel: bool,
     pub(super) unfinished: Option<Unfinished>,
     pub(super) reply_mode: ReplyMode,
-    /// Whether the client has killed its own connection.
+    /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
     pub(super) is_killed: bool,
 }
 
@@ -159,10 +159,11 @@ impl<'a> Call<'a, '_> {
     }
 
     pub(super) fn database(&mut self) -> Result<usize> {
-        usize::try_from(self.integer_between(i32::MIN.into(), i32::MAX.into())?)
+        let database = usize::try_from(self.integer_between(i32::MIN.into(), i32::MAX.into())?)
             .ok()
             .filter(|index| *index < DATABASES.len())
-            .ok_or(error("DB index is out of range"))
+            .ok_or(error("DB index is out of range"))?;
+        self.turn.enter(database).map(|()| database)
     }
 
     /// Takes a key, and returns it as the store has it.

@@ -17,6 +17,7 @@ use super::clients::{ClientEntry, Unblocking};
 use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
 use super::error::{CommandError, coded, error};
 use super::executor::{Executor, Outcome, Submission};
+use super::forwarding::{self, BatchPart};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory};
 use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
@@ -32,6 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const CLOSING_PATIENCE: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
+const CLOSING: CommandError = error("the node closes this connection, and has stopped waiting");
 const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
 
 /// Why a step stops waiting.
@@ -162,7 +164,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         let mut next = 0;
         while let Some(step) = executor.steps.get(next..=next) {
             next += match self.wait_before(&step[0], closing.as_mut()).await? {
-                Wakeup::Turn => self.run_batch(&mut executor, next).await?,
+                Wakeup::Turn => self.run_batch(&mut executor, next, closing.as_mut()).await?,
                 Wakeup::Timeout => self.time_out(step),
                 Wakeup::Failure(error) => self.refuse(step, error),
                 Wakeup::End => break,
@@ -231,7 +233,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             biased;
             () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(Wakeup::Turn),
             ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| Wakeup::Turn),
-            () = closing => Ok(Wakeup::Failure(error("the node closes this connection, and has stopped waiting"))),
+            () = closing => Ok(Wakeup::Failure(CLOSING)),
         }
     }
 
@@ -261,22 +263,54 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
     }
 
-    /// This method and the following ones return how many steps are finished.
-    async fn run_batch(&mut self, executor: &mut Executor<'_>, first: usize) -> io::Result<usize> {
-        let range = executor.batch_at(first, &self.session);
-        let telemetry =
-            BatchTelemetry::begin(&self.server.options, &executor.steps[range.clone()], self.session.database);
-        let submission = Submission {
-            socket: &mut self.socket,
-            session: &self.session,
-            standing_refusal: self.writes.standing_refusal(),
-            trace: telemetry.trace(),
+    /// Runs the batch that begins with a step, here or at the primary.
+    async fn execute(
+        &mut self,
+        executor: &mut Executor<'_>,
+        first: usize,
+        closing: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Outcome> {
+        let Self { server, socket, session, writes, .. } = self;
+        let part = forwarding::split(server, &executor.steps, executor.batch_at(first, session), session);
+        let (BatchPart::Local(range) | BatchPart::Ordered(range)) = &part;
+        let telemetry = BatchTelemetry::begin(&server.options, &executor.steps[range.clone()], session.database);
+        let mut submission =
+            Submission { socket, session, standing_refusal: writes.standing_refusal(), trace: telemetry.trace() };
+        let ordered = match part {
+            BatchPart::Ordered(range) => range,
+            BatchPart::Local(range) => match executor.execute(range, &mut submission).await? {
+                Outcome::Lacks(_) => first..first + 1,
+                outcome => {
+                    telemetry.end(&outcome);
+                    return Ok(outcome);
+                }
+            },
         };
-        let outcome = executor.execute(range, submission).await?;
+        let outcome = Box::pin(forwarding::execute(server, &executor.steps[ordered], &mut submission, closing)).await?;
         telemetry.end(&outcome);
-        let BatchResult { finished, mut replies, reply_memory, session, dot, .. } = match outcome {
+        Ok(outcome)
+    }
+
+    /// This method and the following ones return how many steps are finished.
+    async fn run_batch(
+        &mut self,
+        executor: &mut Executor<'_>,
+        first: usize,
+        closing: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<usize> {
+        let outcome = self.execute(executor, first, closing).await?;
+        let BatchResult { finished, mut replies, reply_memory, session, dot } = match outcome {
             Outcome::Done(result) => result,
             Outcome::Refused { steps, error } => return Ok(self.refuse(&executor.steps[first..][..steps], error)),
+            // After a lost connection, libraries would repeat the earlier writes of the pipeline.
+            Outcome::Abandoned if self.writes == PipelineWrites::Ran => {
+                return Ok(self.refuse(&executor.steps[first..=first], CLOSING));
+            }
+            Outcome::Abandoned | Outcome::InDoubt | Outcome::Lacks(_) => {
+                self.session.is_killed = true;
+                self.session.unfinished = None;
+                return Ok(self.send(&[], ReplyBuffer::new()));
+            }
         };
         let steps = &executor.steps[first..][..finished];
         self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
@@ -309,15 +343,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
 
     fn refuse(&mut self, steps: &[Step], error: CommandError) -> usize {
         let error = self.writes.refuse(error);
-        let mut replies = ReplyBuffer::new();
-        for step in steps {
-            replies.push_error(&match step.commands().first() {
-                Some(command) => command.blame(error.clone()),
-                None => error.clone(),
-            });
-            self.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
-        }
-        self.session.unfinished = None;
+        let BatchResult { replies, session, .. } = BatchResult::refusal(steps, &error, self.session.clone());
+        self.session = session;
         self.send(steps, replies)
     }
 

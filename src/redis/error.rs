@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::limits::{FIXED, RESULT_SETTING};
-use crate::node::SubmitError;
+use crate::node::{OrderRefusal, SubmitError};
 use crate::replica::WriteError;
 use crate::storage::StorageError;
 use crate::types::{Interruption, KeyspaceError, Limit};
@@ -43,6 +43,8 @@ pub(super) enum Need {
     Replies(usize),
     LongTurn,
     LargeTurn,
+    /// It may write to an ordered database.
+    Primary,
 }
 
 /// What the log says about a refusal by a limit.
@@ -146,6 +148,16 @@ impl From<KeyspaceError> for CommandError {
                 Limit::OpKeys => over_limit(most, "keys in one write", "CAUSEWAY_MAX_ENTRIES"),
                 Limit::OpBytes => over_limit(most, "bytes in one write", RESULT_SETTING),
             },
+        }
+    }
+}
+
+impl From<OrderRefusal> for CommandError {
+    fn from(error: OrderRefusal) -> Self {
+        match error {
+            OrderRefusal::Unwritable(error) => error.into(),
+            OrderRefusal::NoMajority => refusal("NOREPLICAS", error.to_string()),
+            OrderRefusal::OlderPeer(_) => refusal("ERR", error.to_string()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The executor: runs the next batch of a connection, on the thread and in the [turn](super::turn) that it needs.
 //!
 //! What a batch needs shows only while it runs. So the executor makes attempts. One that lacks something leaves no trace; the
-//! executor adds that [`Need`] to its [`Plan`], waits for it, and tries again. This is the only loop that runs commands again.
+//! executor adds that [`Need`] to its [`Plan`], waits for it, and tries again.
 
 use std::io;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{self, BatchResult, CommandBatch, Setback, bug};
+use super::batch::{self, BatchResult, BatchRun, CommandBatch, Setback, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, Need, Reach, Result};
@@ -20,6 +20,7 @@ use super::pipeline::Step;
 use super::slow_log::SlowLog;
 use super::socket::Socket;
 use super::turn::TurnPermits;
+use crate::node::Tenure;
 use crate::replica::TraceContext;
 use crate::security::auth::Scope;
 
@@ -32,6 +33,23 @@ pub(super) enum Outcome {
         steps: usize,
         error: CommandError,
     },
+    /// Nothing has run, and only the caller can meet the need.
+    Lacks(Need),
+    /// Nothing has run, because the connection ends.
+    Abandoned,
+    /// The steps may have run at a primary that has not answered.
+    InDoubt,
+}
+
+/// How a batch runs at the primary.
+#[derive(Clone, Copy)]
+pub(super) struct OrderedTerms {
+    pub(super) tenure: Tenure,
+    /// The room that the client's node has for the replies.
+    pub(super) reply_bytes: usize,
+    /// If not, the batches of other clients wait for this one, so it must not queue for a turn.
+    pub(super) is_alone: bool,
+    pub(super) trace: Option<TraceContext>,
 }
 
 /// Where a batch runs.
@@ -56,6 +74,7 @@ struct Plan {
     is_long: bool,
     is_large: bool,
     has_had_second_chance: bool,
+    ordered: Option<OrderedTerms>,
 }
 
 /// Runs the steps that a connection has parsed together.
@@ -90,7 +109,7 @@ impl<'a> Executor<'a> {
     pub(super) async fn execute(
         &mut self,
         range: Range<usize>,
-        submission: Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
+        submission: &mut Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
     ) -> io::Result<Outcome> {
         let Submission { socket, session, standing_refusal, trace } = submission;
         let mut plan = Plan { range, ..Plan::default() };
@@ -103,28 +122,66 @@ impl<'a> Executor<'a> {
             }
             let attempt = match &standing_refusal {
                 Some(refusal) if self.has(&plan, |spec| spec.access.writes()) => Err(refusal.clone().into()),
-                _ => self.attempt(&plan, session, reply_memory, trace).await,
+                _ => self.attempt(&plan, session, reply_memory, *trace).await,
             };
-            match attempt {
-                Ok(result) => return Ok(Outcome::Done(result)),
-                Err(Setback::Retry { need, finished }) => self.revise(&mut plan, need, finished),
-                Err(Setback::Refusal(error)) if error.reach == Reach::Batch && plan.range.len() > 1 => {
-                    self.singly_until = plan.range.end;
-                    plan = Plan { range: self.batch_at(plan.range.start, session), ..Plan::default() };
-                }
-                Err(Setback::Refusal(error)) => return Ok(Outcome::Refused { steps: plan.range.len(), error }),
+            if let Some(outcome) = self.conclude(attempt, &mut plan, session) {
+                return Ok(outcome);
             }
         }
     }
 
+    /// Like [`execute`](Self::execute), at the primary for a client of any node.
+    pub(super) async fn execute_ordered(
+        &mut self,
+        range: Range<usize>,
+        session: &ClientSession,
+        terms: OrderedTerms,
+    ) -> Outcome {
+        let mut plan = Plan { range, ordered: Some(terms), ..Plan::default() };
+        loop {
+            let attempt = self.attempt(&plan, session, ReplyMemory::prepaid(terms.reply_bytes), terms.trace).await;
+            if let Some(outcome) = self.conclude(attempt, &mut plan, session) {
+                return outcome;
+            }
+            if plan.reply_bytes > 0 {
+                return Outcome::Lacks(Need::Replies(plan.reply_bytes));
+            }
+            if !terms.is_alone && (plan.is_large || (plan.is_long && self.server.turns.runs_long_script())) {
+                return Outcome::Lacks(Need::LongTurn);
+            }
+        }
+    }
+
+    /// Returns the outcome of an attempt, or plans the next one.
+    fn conclude(
+        &mut self,
+        attempt: Result<BatchResult, Setback>,
+        plan: &mut Plan,
+        session: &ClientSession,
+    ) -> Option<Outcome> {
+        match attempt {
+            Ok(result) => return Some(Outcome::Done(result)),
+            Err(Setback::Retry { need: Need::Primary, finished: 0 }) => return Some(Outcome::Lacks(Need::Primary)),
+            Err(Setback::Retry { need, finished }) => self.revise(plan, need, finished),
+            Err(Setback::Refusal(error)) if error.reach == Reach::Batch && plan.range.len() > 1 => {
+                self.singly_until = plan.range.end;
+                let range = self.batch_at(plan.range.start, session);
+                *plan = Plan { range, ordered: plan.ordered, ..Plan::default() };
+            }
+            Err(Setback::Refusal(error)) => return Some(Outcome::Refused { steps: plan.range.len(), error }),
+        }
+        None
+    }
+
     /// Plans for a need that arose after so many steps had finished. A step that needs another turn gets it for itself.
     fn revise(&self, plan: &mut Plan, need: Need, finished: usize) {
-        if let Need::LongTurn | Need::LargeTurn = need {
+        if let Need::LongTurn | Need::LargeTurn | Need::Primary = need {
             plan.range.end = plan.range.start + finished.max(1);
         }
         match need {
             Need::Admission(bytes) => plan.op_bytes = bytes,
             Need::Replies(bytes) => plan.reply_bytes = bytes,
+            Need::Primary => {}
             Need::LongTurn | Need::LargeTurn if finished > 0 => {}
             Need::LargeTurn => plan.is_large = true,
             Need::LongTurn if !self.has(plan, CommandSpec::is_about_scripts) => plan.is_long = true,
@@ -140,7 +197,7 @@ impl<'a> Executor<'a> {
     }
 
     fn has(&self, plan: &Plan, is_wanted: impl Fn(&CommandSpec) -> bool) -> bool {
-        self.steps[plan.range.clone()].iter().flat_map(Step::commands).any(|command| is_wanted(command.spec))
+        self.steps[plan.range.clone()].iter().any(|step| step.has(&is_wanted))
     }
 
     /// Also returns why the node takes no writes, if scripts run on a snapshot for that reason.
@@ -186,6 +243,8 @@ impl<'a> Executor<'a> {
             reply_memory,
             permits,
             write_refusal,
+            tenure: plan.ordered.map(|terms| terms.tenure),
+            may_take_parts: plan.ordered.is_none_or(|terms| terms.is_alone),
         };
         let result = match place {
             Place::Here => Some(batch.read(counts_keys)),
@@ -193,10 +252,10 @@ impl<'a> Executor<'a> {
             Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || batch.read(counts_keys))).await,
             Place::Writer => Some(self.write(batch, plan, trace).await),
         };
-        let mut result = result.ok_or_else(bug)??;
-        result.permits = TurnPermits::default();
-        let last = &self.steps[plan.range.start + result.last_step.index];
-        SlowLog::note(self.server, session, last, result.last_step.ended - result.last_step.began);
+        let BatchRun { result, permits, last_step } = result.ok_or_else(bug)??;
+        drop(permits);
+        let last = &self.steps[plan.range.start + last_step.index];
+        SlowLog::note(self.server, session, last, last_step.ended - last_step.began);
         Ok(result)
     }
 
@@ -223,19 +282,14 @@ impl<'a> Executor<'a> {
         Ok(permits)
     }
 
-    async fn write(
-        &self,
-        batch: CommandBatch,
-        plan: &Plan,
-        trace: Option<TraceContext>,
-    ) -> Result<BatchResult, Setback> {
+    async fn write(&self, batch: CommandBatch, plan: &Plan, trace: Option<TraceContext>) -> Result<BatchRun, Setback> {
         self.server.broker.until_room().await;
         let bytes = plan.op_bytes.max(self.steps[plan.range.clone()].iter().map(Step::memory_bytes).sum());
-        let (mut result, op) = self.server.node.transact(bytes, trace, move |reader| batch.run(reader)).await?;
+        let (mut run, op) = self.server.node.transact(bytes, trace, move |reader| batch.run(reader)).await?;
         if let Some(op) = op {
-            result.dot = Some(op.dot);
-            result.last_step.ended = op.staged;
+            run.result.dot = Some(op.dot);
+            run.last_step.ended = op.staged;
         }
-        Ok(result)
+        Ok(run)
     }
 }

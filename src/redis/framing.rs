@@ -55,6 +55,22 @@ impl RawCommand {
         Self { bytes: Vec::with_capacity(USUAL_BYTES), words: 0 }
     }
 
+    /// Reverses [`bytes`](Self::bytes).
+    pub(super) fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
+        let (mut rest, mut words) = (&bytes[..], 0);
+        while !rest.is_empty() {
+            let (length, after) = rest.split_first_chunk()?;
+            rest = after.get(u32::from_le_bytes(*length) as usize..)?;
+            words += 1;
+        }
+        Some(Self { bytes, words })
+    }
+
+    /// Returns the command as it is [forwarded](crate::format::forwarding::ForwardedStep).
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     pub(super) fn push_word(&mut self, word: &[u8]) {
         self.begin_word(word.len());
         self.bytes.extend_from_slice(word);
@@ -83,7 +99,7 @@ impl RawCommand {
     }
 
     fn begin_word(&mut self, length: usize) {
-        self.bytes.extend_from_slice(&(length as u32).to_ne_bytes());
+        self.bytes.extend_from_slice(&(length as u32).to_le_bytes());
         self.words += 1;
     }
 }
@@ -99,7 +115,7 @@ impl<'a> Iterator for Words<'a> {
 
     fn next(&mut self) -> Option<&'a [u8]> {
         let (length, rest) = self.bytes.split_first_chunk()?;
-        let (word, rest) = rest.split_at(u32::from_ne_bytes(*length) as usize);
+        let (word, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
         *self = Self { bytes: rest, left: self.left - 1 };
         Some(word)
     }

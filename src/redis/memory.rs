@@ -91,9 +91,15 @@ impl<'a> CommandMemory<'a> {
 pub(super) struct ReplyMemory {
     lease: Option<Lease>,
     bytes: usize,
+    /// Whether the client's node counts it. It can't grow then.
+    is_prepaid: bool,
 }
 
 impl ReplyMemory {
+    pub(super) fn prepaid(bytes: usize) -> Self {
+        Self { lease: None, bytes, is_prepaid: true }
+    }
+
     /// Returns the budget for replies of this size, and the connections that wait for it.
     fn budget_for(bytes: usize, ServerState { options, waitlists, .. }: &ServerState) -> (&Arc<Budget>, &Waitlist) {
         if bytes > ORDINARY_BYTES {
@@ -109,13 +115,16 @@ impl ReplyMemory {
         let (budget, waitlist) = Self::budget_for(bytes, server);
         let mut lease = budget.lease(ALLOWANCE_BYTES);
         waitlist.until(|| lease.try_resize(bytes).then_some(())).await;
-        Self { lease: Some(lease), bytes }
+        Self { lease: Some(lease), bytes, is_prepaid: false }
     }
 
     /// Makes room for replies of this size, unless other connections wait for room.
     pub(super) fn grow_to(&mut self, bytes: usize, server: &ServerState) -> Result<()> {
         if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
             return Ok(());
+        }
+        if self.is_prepaid {
+            return Err(Need::Replies(bytes).into());
         }
         let (budget, waitlist) = Self::budget_for(bytes, server);
         self.lease.take_if(|lease| !Arc::ptr_eq(&lease.budget, budget));

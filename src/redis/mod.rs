@@ -4,6 +4,7 @@
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](crate::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
 //! transaction of the node, and becomes one op. The [`executor`] chooses its thread and its [`turn`].
+//! [`forwarding`] takes the writes of ordered databases to the primary.
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
 //!
@@ -25,6 +26,7 @@ mod cursors;
 mod element_list;
 mod error;
 mod executor;
+mod forwarding;
 mod framing;
 mod glob;
 mod limits;
@@ -56,6 +58,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
+use self::forwarding::Forwarding;
 use self::memory::{ALLOWANCE_BYTES, Waitlists};
 use self::pubsub::Broker;
 use self::scripts::Scripts;
@@ -97,6 +100,7 @@ struct ServerState {
     options: RedisOptions,
     cursors: ScanCursors,
     turns: Turns,
+    forwarding: Forwarding,
     slow_log: SlowLog,
     scripts: Scripts,
     waitlists: Waitlists,
@@ -133,10 +137,8 @@ impl RedisServer {
     /// `listener` has the options with which the server will be served.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
         let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
-        if !options.only_sentinel {
-            node.set_message_sink(broker.clone());
-        }
-        Self(Arc::new(ServerState {
+        let state = Arc::new(ServerState {
+            forwarding: Forwarding::new(&node, &options.metrics.ordered_batches),
             node,
             waitlists: Waitlists::new(&options),
             options,
@@ -151,7 +153,12 @@ impl RedisServer {
             listener: listener.metrics.clone(),
             run_id: fastrand::u128(..),
             started: Instant::now(),
-        }))
+        });
+        if !state.options.only_sentinel {
+            state.node.set_message_sink(state.broker.clone());
+            state.node.set_batch_runner(Arc::<ServerState>::downgrade(&state));
+        }
+        Self(state)
     }
 
     /// Tells Sentinel clients of each change, until the node has ended.

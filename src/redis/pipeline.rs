@@ -51,6 +51,10 @@ impl Step {
         }
     }
 
+    pub(super) fn has(&self, is_wanted: impl Fn(&CommandSpec) -> bool) -> bool {
+        self.commands().iter().any(|command| is_wanted(command.spec))
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             Self::Fail(error) => size_of::<Self>() + error.message.len(),

@@ -1,5 +1,6 @@
 //! Replies, and their encoding in RESP2 and RESP3.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::element_list::{ElementList, ElementPart, Grouping};
@@ -119,7 +120,7 @@ impl<T: Into<Reply>> From<Option<T>> for Reply {
 pub(super) struct ReplyBuffer {
     pub(super) bytes: Vec<u8>,
     /// The codes of the errors among them.
-    pub(super) errors: Vec<&'static str>,
+    pub(super) errors: Vec<Cow<'static, str>>,
     /// The errors that are refusals by a limit.
     pub(super) refusals: Vec<CommandError>,
 }
@@ -127,6 +128,16 @@ pub(super) struct ReplyBuffer {
 impl ReplyBuffer {
     pub(super) fn new() -> Self {
         Self { bytes: Vec::with_capacity(256), errors: Vec::new(), refusals: Vec::new() }
+    }
+
+    pub(super) fn append(&mut self, later: Self) {
+        if self.bytes.is_empty() {
+            *self = later;
+        } else {
+            self.bytes.extend(later.bytes);
+            self.errors.extend(later.errors);
+            self.refusals.extend(later.refusals);
+        }
     }
 
     pub(super) fn push(&mut self, reply: &Reply, resp: Resp) {
@@ -148,7 +159,7 @@ impl ReplyBuffer {
             }
             (Reply::Encoded(encoded), _) => {
                 self.bytes.extend_from_slice(&encoded.bytes);
-                self.errors.extend(&encoded.errors);
+                self.errors.extend_from_slice(&encoded.errors);
             }
             (Reply::Map(pairs), _) => {
                 match resp {
@@ -184,7 +195,7 @@ impl ReplyBuffer {
     pub(super) fn push_error(&mut self, error @ CommandError { code, message, .. }: &CommandError) {
         // A message may quote the client, and a line break would end it.
         self.line(b'-', format!("{code} {message}").replace(char::is_control, " ").as_bytes());
-        self.errors.push(code);
+        self.errors.push(Cow::Borrowed(code));
         if error.limit.is_some() {
             self.refusals.push(error.clone());
         }

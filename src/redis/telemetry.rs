@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt;
 use prometheus::core::Collector;
 use prometheus::{
@@ -21,8 +22,9 @@ use super::executor::Outcome;
 use super::limits::{RefusalLog, SETTINGS};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
+use crate::causality::Dot;
 use crate::replica::TraceContext;
-use crate::requests::{RequestMetrics, SECONDS, is_sampled, trace_context};
+use crate::requests::{RequestMetrics, SECONDS, is_sampled, span_context, trace_context};
 
 #[derive(Debug)]
 pub struct RedisMetrics {
@@ -30,6 +32,7 @@ pub struct RedisMetrics {
     pub(super) dropped_subscribers: IntCounterVec,
     pub(super) slow_scripts: IntCounter,
     pub(super) stopped_scripts: IntCounterVec,
+    pub(super) ordered_batches: IntCounterVec,
     refusals: RefusalLog,
     commands: IntCounterVec,
     errors: IntCounterVec,
@@ -82,6 +85,12 @@ impl RedisMetrics {
                 "reason",
                 &["slow", "backlog", "gap"],
             ),
+            ordered_batches: from_zero(
+                "causeway_redis_ordered_batches_total",
+                "Writes of this node's clients to ordered databases; several that ran together count once.",
+                "outcome",
+                &[],
+            ),
             commands: counter("causeway_redis_commands_total", "Commands of the Redis protocol.", "command")
                 .expect(UNIQUE),
             errors: counter("causeway_redis_errors_total", "Error replies, by their first word.", "code")
@@ -102,6 +111,10 @@ impl RedisMetrics {
         series.map(|it| (it.get_label()[0].value().to_owned(), it.get_counter().get_value() as u64)).collect()
     }
 
+    pub(super) fn note_refusals(&self, replies: &ReplyBuffer) {
+        replies.refusals.iter().for_each(|refusal| self.refusals.note(refusal));
+    }
+
     pub(super) fn answered(&self, steps: &[Step], replies: &ReplyBuffer) {
         for step in steps {
             let exec = matches!(step, Step::Exec(_)).then(CommandSpec::exec);
@@ -109,12 +122,10 @@ impl RedisMetrics {
                 self.commands_found[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
             }
         }
-        for refusal in &replies.refusals {
-            self.refusals.note(refusal);
-        }
+        self.note_refusals(replies);
         for code in &replies.errors {
             self.errors.with_label_values(&[code]).inc();
-            match *code {
+            match &**code {
                 "NOAUTH" | "WRONGPASS" => self.shared.access_denied.with_label_values(&["not-authenticated"]).inc(),
                 "NOPERM" => self.shared.access_denied.with_label_values(&["not-allowed"]).inc(),
                 _ => {}
@@ -138,35 +149,24 @@ impl<'a> BatchTelemetry<'a> {
         database: usize,
     ) -> Self {
         let began = Instant::now();
-        let mut with_keys = steps.iter().filter_map(|step| match step {
-            Step::Command(command) if !matches!(command.spec.access, Access::Open | Access::Keyless) => {
-                Some(command.spec)
-            }
-            Step::Exec(_) => Some(CommandSpec::exec()),
-            _ => None,
-        });
-        let (index, name) = match (with_keys.next(), with_keys.next()) {
-            (None, _) => return Self { metrics, duration: None, span: None, began },
-            (Some(only), None) => (only.index(), only.name),
-            _ => (COMMANDS.len(), "pipeline"),
-        };
+        let Some((index, name)) = label_of(steps) else { return Self { metrics, duration: None, span: None, began } };
         let duration = metrics.durations_found[index].get_or_init(|| metrics.durations.with_label_values(&[name]));
-        let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| {
-            let (name, commands) = (name.to_ascii_uppercase(), steps.iter().flat_map(Step::commands).count());
-            info_span!(
-                "request",
-                otel.name = name,
-                otel.kind = "server",
-                otel.status_code = Empty,
-                db.system.name = "redis",
-                db.operation.name = name,
-                db.operation.batch.size = (commands > 1).then_some(commands as i64),
-                db.namespace = %database,
-                error.type = Empty,
-                causeway.dot = Empty,
-            )
-        });
+        let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| span(name, steps, database));
         Self { metrics, duration: Some(duration), span, began }
+    }
+
+    /// Continues the trace of the client's node, which measures the duration.
+    pub(super) fn begin_at_primary(
+        options: &'a RedisOptions,
+        steps: &[Step],
+        database: usize,
+        parent: Option<TraceContext>,
+    ) -> Self {
+        let span = parent.filter(|_| options.sampler.is_some()).and_then(|parent| {
+            let span = span(label_of(steps)?.1, steps, database);
+            span.set_parent(Context::new().with_remote_span_context(span_context(&parent))).ok().map(|()| span)
+        });
+        Self { metrics: &options.metrics, duration: None, span, began: Instant::now() }
     }
 
     pub(super) fn trace(&self) -> Option<TraceContext> {
@@ -175,17 +175,53 @@ impl<'a> BatchTelemetry<'a> {
     }
 
     pub(super) fn end(self, outcome: &Outcome) {
-        let Some(duration) = self.duration else { return };
-        let seconds = self.began.elapsed().as_secs_f64();
-        let dot = if let Outcome::Done(result) = outcome { result.dot } else { None };
-        duration.observe(seconds);
-        if dot.is_some() {
-            self.metrics.shared.writes.observe(seconds);
+        match outcome {
+            Outcome::Done(result) => self.end_with(result.dot, None),
+            Outcome::Refused { error, .. } => self.end_with(None, Some(error.code)),
+            Outcome::InDoubt => self.end_with(None, Some("in-doubt")),
+            Outcome::Lacks(_) | Outcome::Abandoned => self.end_with(None, Some("abandoned")),
+        }
+    }
+
+    pub(super) fn end_with(self, dot: Option<Dot>, error: Option<&str>) {
+        if let Some(duration) = self.duration {
+            let seconds = self.began.elapsed().as_secs_f64();
+            duration.observe(seconds);
+            if dot.is_some() {
+                self.metrics.shared.writes.observe(seconds);
+            }
         }
         let Some(span) = self.span else { return };
         span.record("causeway.dot", dot.map(display));
-        if let Outcome::Refused { error, .. } = outcome {
-            span.record("error.type", error.code).record("otel.status_code", "ERROR");
+        if let Some(error) = error {
+            span.record("error.type", error).record("otel.status_code", "ERROR");
         }
     }
+}
+
+/// Returns the index and the name of a batch's label; `None` if the batch uses no keys.
+fn label_of(steps: &[Step]) -> Option<(usize, &'static str)> {
+    let mut with_keys = steps.iter().filter_map(|step| match step {
+        Step::Command(command) if !matches!(command.spec.access, Access::Open | Access::Keyless) => Some(command.spec),
+        Step::Exec(_) => Some(CommandSpec::exec()),
+        _ => None,
+    });
+    let first = with_keys.next()?;
+    Some(if with_keys.next().is_none() { (first.index(), first.name) } else { (COMMANDS.len(), "pipeline") })
+}
+
+fn span(name: &str, steps: &[Step], database: usize) -> Span {
+    let (name, commands) = (name.to_ascii_uppercase(), steps.iter().flat_map(Step::commands).count());
+    info_span!(
+        "request",
+        otel.name = name,
+        otel.kind = "server",
+        otel.status_code = Empty,
+        db.system.name = "redis",
+        db.operation.name = name,
+        db.operation.batch.size = (commands > 1).then_some(commands as i64),
+        db.namespace = %database,
+        error.type = Empty,
+        causeway.dot = Empty,
+    )
 }

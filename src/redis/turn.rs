@@ -20,6 +20,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::error::{CommandError, Need, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
+use crate::node::OrderedSettings;
 use crate::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 
 /// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
@@ -116,11 +117,21 @@ pub(super) struct Turn<'a> {
     pub(super) last_step: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(super) deadline: Cell<Option<Instant>>,
+    /// Has the databases that the running step may use only at the primary.
+    pub(super) barred: Cell<OrderedSettings>,
+    /// Whether blocking commands stand in this node's queues.
+    pub(super) queues_waiters: bool,
 }
 
 impl<'a> Turn<'a> {
     pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits) -> Self {
-        Self { turns, limits, permits, write_refusal: None, last_step: None.into(), deadline: None.into() }
+        let (last_step, deadline, barred) = Default::default();
+        Self { turns, limits, permits, write_refusal: None, last_step, deadline, barred, queues_waiters: true }
+    }
+
+    /// Checks a database that a command names.
+    pub(super) fn enter(&self, database: usize) -> Result<()> {
+        if self.barred.get().has(database) { Err(Need::Primary.into()) } else { Ok(()) }
     }
 
     pub(super) fn is_long(&self) -> bool {

@@ -11,6 +11,7 @@ use futures_util::stream;
 use reqwest::{Body, Client, Response};
 use tokio::time::{Instant, timeout_at};
 
+use super::COMMANDS_CALL;
 use super::failure::PushFailure;
 use crate::format::message;
 use crate::security::auth;
@@ -20,6 +21,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The largest answer. Answers contain version vectors, with tens of bytes per entry.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
+/// The answer to commands has their replies, for which the sender has named its room. No setting allows more than this.
+const MAX_REPLIES_BYTES: usize = 2 << 30;
 
 /// How much of an unexpected answer's body is shown.
 const MAX_SHOWN_BYTES: usize = 200;
@@ -69,16 +72,17 @@ impl PeerConnection<'_> {
         let (status, headers) = (response.status(), response.headers());
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
         let (proof, wanted) = (text(headers, &HeaderName::from_static(auth::HEADER)), text(headers, &WWW_AUTHENTICATE));
-        let body = self.read(response).await?;
+        let body =
+            self.read(response, if path == COMMANDS_CALL { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;
         Ok(PeerReply { status, content_type, proof, wanted, body })
     }
 
-    async fn read(&self, mut response: Response) -> Result<Vec<u8>, PushFailure> {
+    async fn read(&self, mut response: Response, most_bytes: usize) -> Result<Vec<u8>, PushFailure> {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(PushFailure::of_answer)? {
             self.progress.note();
-            if body.len() + chunk.len() > MAX_ANSWER_BYTES {
-                return Err(PushFailure::AnswerTooLarge(MAX_ANSWER_BYTES));
+            if body.len() + chunk.len() > most_bytes {
+                return Err(PushFailure::AnswerTooLarge(most_bytes));
             }
             body.extend_from_slice(&chunk);
         }

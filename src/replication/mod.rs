@@ -2,7 +2,8 @@
 //!
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
 //! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
-//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report, and
+//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
+//! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes the writes of ordered databases, and
 //! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
 //! signed ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
 //! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at
@@ -17,6 +18,7 @@ mod calls;
 mod connection;
 mod connector;
 mod failure;
+mod forwarding;
 mod receiver;
 mod reports;
 mod resolver;
@@ -60,6 +62,9 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 /// The path of the call that asks for a role report.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
+/// The path of the call that carries a bundle of commands to the primary.
+pub const COMMANDS_CALL: &str = "/replication/v1/commands";
+
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
 pub struct SenderOptions {
@@ -76,6 +81,8 @@ pub struct SenderOptions {
     /// How long a state transfer may make no progress; longer than `install_timeout`. An open transfer keeps ops in the
     /// log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
     pub stuck_timeout: Duration,
+    /// How long an unused connection is kept. The peer must keep it longer, or a request could meet its end.
+    pub idle_timeout: Duration,
     /// How much one push, or chunk of a state, carries. After one that stalled, smaller ones follow until they get
     /// through.
     pub batch: BatchLimit,
@@ -95,6 +102,7 @@ impl Default for SenderOptions {
             unacknowledged_timeout: Duration::from_secs(1),
             install_timeout: Duration::from_secs(60),
             stuck_timeout: Duration::from_secs(120),
+            idle_timeout: Duration::from_secs(30),
             batch: BatchLimit { ops: 4096, bytes: 1 << 20 },
             state_bytes_per_second: NonZeroU64::new(64 << 20),
             keys: SharedKeyring::default(),
@@ -105,7 +113,7 @@ impl Default for SenderOptions {
 
 /// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
 /// `report_requests` are in the configured order, as in the node's [`RunningNode`](crate::node::RunningNode). A sender
-/// ends when its node does; dropping the set ends all at once. If the node has [an address for clients](NodeHandle::advertise),
+/// ends when its node does; dropping the set ends all at once. If the node takes part in the choice of the primary,
 /// it also asks each peer for its role.
 pub fn spawn(
     urls: Vec<String>,
@@ -122,9 +130,13 @@ pub fn spawn(
     for (url, report_requests) in urls.iter().zip(report_requests) {
         senders.spawn(reports::ask(url.clone(), report_requests, calls(), connector.clone()));
     }
+    for (url, errands) in urls.iter().zip(handle.errands()).filter(|_| handle.ordered_settings().is_some()) {
+        let transport = Transport::new(url, &options, calls(), connector.clone());
+        senders.spawn(forwarding::keep_sending(errands, transport, handle.clone()));
+    }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
         let transport = || Transport::new(&url, &options, calls(), connector.clone());
-        if handle.role_report().address.is_some() {
+        if handle.role_report().takes_part() {
             senders.spawn(roles::keep_asking(LinkId(index), transport(), handle.clone()));
         }
         let sender = Sender::new(LinkId(index), url.clone(), transport(), handle.clone(), observer.clone(), &options);

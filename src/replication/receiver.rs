@@ -1,4 +1,4 @@
-//! The replication endpoint: takes pushes and chunks of state transfers.
+//! The replication endpoint: takes pushes, chunks of state transfers and bundles of commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
 use super::versions::VersionRefusals;
-use super::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
+use super::{CALL, COMMANDS_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 use crate::format::state_transfer;
-use crate::format::{FormatError, message};
+use crate::format::{FormatError, forwarding, message};
 use crate::node::{NodeHandle, PushError};
 use crate::replica::Rejection;
 use crate::security::auth::SharedKeyring;
@@ -72,7 +72,10 @@ pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
     let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, refused: Arc::default() };
-    let calls = calls.with_state(endpoint).merge(report).merge(role);
+    // Commands wait for pushes, so they must not take their room.
+    let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
+    let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).with_state(Endpoint { room, ..endpoint.clone() });
+    let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
     let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
@@ -92,7 +95,23 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Response {
     }
 }
 
+async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Response {
+    endpoint.take_bundle(request).await.map(|answer| (content_type(), answer)).into_response()
+}
+
 impl Endpoint {
+    async fn take_bundle(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
+        let length = check(request.headers(), self.room_bytes)?;
+        let Ok(_room) = self.room.try_acquire_many(self.units(length)) else {
+            // The sender takes a request that breaks off for one that may have run.
+            let mut chunks = request.into_body().into_data_stream();
+            while let Ok(Some(Ok(_))) = timeout(PATIENCE, chunks.next()).await {}
+            return Ok(forwarding::encode_answer(&forwarding::BundleAnswer::Declined));
+        };
+        let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
+        Ok(forwarding::encode_answer(&self.node.answer_bundle(bundle).await))
+    }
+
     async fn take(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
         let length = check(request.headers(), self.max_push_bytes)?;
         let _room = self.room(length).await?;
@@ -111,9 +130,12 @@ impl Endpoint {
         Ok(state_transfer::encode_answer(&answer))
     }
 
+    fn units(&self, bytes: usize) -> u32 {
+        (bytes / ROOM_UNIT_BYTES + 1).min(self.room_bytes / ROOM_UNIT_BYTES) as u32
+    }
+
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PushRefusal> {
-        let units = (bytes / ROOM_UNIT_BYTES + 1).min(self.room_bytes / ROOM_UNIT_BYTES) as u32;
-        match timeout(PATIENCE, self.room.clone().acquire_many_owned(units)).await {
+        match timeout(PATIENCE, self.room.clone().acquire_many_owned(self.units(bytes))).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(PushRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
         }

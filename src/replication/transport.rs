@@ -1,4 +1,4 @@
-//! Sends pushes, chunks of states or requests for roles to one peer, and returns the answer or why there is none.
+//! Sends pushes, chunks of states, bundles of commands or requests for roles to one peer, and returns the answer or why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use super::calls::PeerCalls;
 use super::connection::{CallBody, LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
-use super::{CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use super::{CALL, COMMANDS_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use crate::format::forwarding::{self, Bundle, BundleAnswer};
 use crate::format::role::{self, RoleReport};
 use crate::format::state_transfer::{self, ChunkAnswer};
 use crate::format::{FormatError, message};
@@ -31,6 +32,7 @@ pub(super) struct Transport {
     calls: PeerCalls,
     progress_timeout: Duration,
     install_timeout: Duration,
+    idle_timeout: Duration,
     #[cfg(target_os = "linux")]
     unacknowledged_timeout: Duration,
     connector: Connector,
@@ -46,6 +48,7 @@ impl Transport {
             calls,
             progress_timeout: options.progress_timeout,
             install_timeout: options.install_timeout,
+            idle_timeout: options.idle_timeout,
             #[cfg(target_os = "linux")]
             unacknowledged_timeout: options.unacknowledged_timeout,
             connector,
@@ -71,6 +74,14 @@ impl Transport {
 
     pub(super) async fn role(&self, request: Vec<u8>, patience: Duration) -> Result<RoleReport, PushFailure> {
         self.exchange(ROLE_CALL, request.into(), patience, role::decode).await
+    }
+
+    pub(super) async fn commands(&self, bundle: Bundle) -> Result<BundleAnswer, PushFailure> {
+        /// A flush can take minutes. Role reports tell much sooner that a primary is gone.
+        const PATIENCE: Duration = Duration::from_secs(3_600);
+        let body = forwarding::encode_bundle(&bundle);
+        drop(bundle);
+        self.exchange(COMMANDS_CALL, body.into(), PATIENCE, forwarding::decode_answer).await
     }
 
     /// `patience`: how long the exchange may make no progress.
@@ -100,7 +111,7 @@ impl Transport {
     }
 
     fn connect(&self, tls: &ClientConfig) -> Result<Client, PushFailure> {
-        let client = self.connector.client(&self.url, tls);
+        let client = self.connector.client(&self.url, tls).pool_idle_timeout(self.idle_timeout);
         // A slow peer still acknowledges what it gets; a cut network does not.
         #[cfg(target_os = "linux")]
         let client = client.tcp_user_timeout(self.unacknowledged_timeout);

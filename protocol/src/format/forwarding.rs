@@ -1,7 +1,7 @@
 //! The writes of ordered databases on their way to the primary, and their replies. A *bundle* is one request between peers,
 //! with the batches of several clients. The primary keeps nothing between two requests.
 
-use minicbor::bytes::ByteVec;
+pub use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::role::Tenure;
@@ -52,6 +52,9 @@ pub struct ForwardedBatch {
     pub is_alone: bool,
     #[n(8)]
     pub trace: Option<TraceContext>,
+    /// Whether the client has sent `SCRIPT DEBUG`.
+    #[n(9)]
+    pub wants_debugger: bool,
 }
 
 impl ForwardedBatch {
@@ -107,9 +110,6 @@ pub enum BundleAnswer {
     /// Nothing has run. A later attempt may succeed.
     #[n(1)]
     Declined,
-    /// Nothing has run, because no majority follows the primary.
-    #[n(2)]
-    NoMajority,
 }
 
 /// In all but the first two, nothing of the batch has run.
@@ -127,6 +127,14 @@ pub enum BatchOutcome {
     /// With the SHA-1 of each, in hexadecimal digits.
     #[n(4)]
     NeedsScripts(#[n(0)] Vec<ByteVec>),
+    #[n(5)]
+    NoMajority,
+}
+
+impl BatchOutcome {
+    pub fn has_replies(&self) -> bool {
+        matches!(self, Self::Ran(replies) if replies.finished > 0)
+    }
 }
 
 /// The replies to the first steps of a batch. The other steps have not run.

@@ -2,10 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use opentelemetry::trace::{
-    Event, Span as _, SpanBuilder, SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState,
-    Tracer,
-};
+use opentelemetry::trace::{Event, Span as _, SpanBuilder, SpanKind, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::SdkTracer;
 use tracing::field::Empty;
@@ -16,6 +13,7 @@ use super::attempts::{AttemptSummary, FailedAttempt};
 use super::recorded::SampledOp;
 use crate::causality::{NodeId, WallMs};
 use crate::replica::TraceContext;
+use crate::requests::span_context;
 
 /// Makes the spans of one node.
 pub(super) struct Spans {
@@ -66,7 +64,7 @@ impl Spans {
 
     /// Makes a span with its start and end, as a child of the write's span.
     fn emit(&self, write: &TraceContext, span: SpanBuilder, start: SystemTime, end: SystemTime) {
-        let parent = Context::new().with_remote_span_context(context(write));
+        let parent = Context::new().with_remote_span_context(span_context(write));
         // The start may come from a clock that is ahead: another node's, or the hybrid one.
         let mut span = self.tracer.build_with_context(span.with_start_time(start.min(end)), &parent);
         span.end_with_timestamp(end);
@@ -89,8 +87,8 @@ pub(super) fn push(own: NodeId, peer: &str, address: &str, ops: &[SampledOp]) ->
         causeway.left_out = Empty,
     );
     // This fails if there are no traces.
-    let _ = span.set_parent(Context::new().with_remote_span_context(context(&first.trace)));
-    others.iter().for_each(|op| span.add_link(context(&op.trace)));
+    let _ = span.set_parent(Context::new().with_remote_span_context(span_context(&first.trace)));
+    others.iter().for_each(|op| span.add_link(span_context(&op.trace)));
     span
 }
 
@@ -104,16 +102,6 @@ pub(super) fn name(peer: NodeId) -> String {
 /// Returns the end of a millisecond. Wall times are rounded down, so no span begins before the request that it follows.
 pub(super) fn time(wall: WallMs) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(wall.0 + 1)
-}
-
-fn context(trace: &TraceContext) -> SpanContext {
-    SpanContext::new(
-        TraceId::from_bytes(trace.trace_id),
-        SpanId::from_bytes(trace.span_id),
-        TraceFlags::new(trace.flags),
-        true,
-        TraceState::default(),
-    )
 }
 
 /// Returns the first and the last failed attempts, and the number of those in between.

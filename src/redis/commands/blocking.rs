@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::transactions::LONGEST_WAIT;
 use crate::budget::Lease;
 use crate::node::Waiter;
+use crate::redis::ServerState;
 use crate::redis::call::{Call, Unfinished};
 use crate::redis::error::{Result, error};
 use crate::redis::numbers::double;
@@ -23,6 +24,20 @@ pub(in crate::redis) struct BlockedPop {
     pub(in crate::redis) waiter: Waiter,
     pub(in crate::redis) deadline: Instant,
     _lease: Lease,
+}
+
+impl BlockedPop {
+    pub(in crate::redis) fn new(
+        server: &ServerState,
+        keys: &[impl AsRef<str>],
+        kind: CollectionType,
+        timeout: Duration,
+    ) -> Result<Arc<Self>> {
+        let keys = || keys.iter().map(AsRef::as_ref);
+        let lease = server.lease(keys().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
+        let waiter = server.node.waiter(keys().map(Key::from).collect(), kind);
+        Ok(Arc::new(Self { waiter, deadline: Instant::now() + timeout, _lease: lease }))
+    }
 }
 
 /// Parses a timeout in seconds. With 0, a client waits for ever.
@@ -47,29 +62,25 @@ pub(super) fn take_first(
     let timeout = timeout.filter(|_| call.transaction.is_none());
     let blocked = if let Some(Unfinished::Pop(pop)) = call.session.unfinished.take() { Some(pop) } else { None };
     let waiter = blocked.as_ref().map(|pop| &pop.waiter);
+    let queues = timeout.is_some() && call.turn.queues_waiters;
     for key in keys {
         let has_elements = match call.keys.collection(key, kind) {
             // A client that waits already goes on waiting if its key gets another type.
             Err(KeyspaceError::WrongType) if waiter.is_some() => false,
             found => found?.is_some(),
         };
-        if has_elements && (timeout.is_none() || call.server.node.has_turn(key, kind, waiter)) {
+        if has_elements && (!queues || call.server.node.has_turn(key, kind, waiter)) {
             // The next waiter need not wait for the disk.
             waiter.into_iter().for_each(Waiter::leave);
             return take(call, key).map(Some);
         }
     }
     if let Some(timeout) = timeout {
-        let blocked = blocked.map_or_else(|| block(call, keys, kind, timeout), Ok)?;
-        blocked.waiter.enter();
+        let blocked = blocked.map_or_else(|| BlockedPop::new(call.server, keys, kind, timeout), Ok)?;
+        if queues {
+            blocked.waiter.enter();
+        }
         call.session.unfinished = Some(Unfinished::Pop(blocked));
     }
     Ok(None)
-}
-
-fn block(call: &Call, keys: &[Cow<'_, str>], kind: CollectionType, timeout: Duration) -> Result<Arc<BlockedPop>> {
-    let lease =
-        call.server.lease(keys.iter().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
-    let waiter = call.server.node.waiter(keys.iter().map(|key| Key::from(&**key)).collect(), kind);
-    Ok(Arc::new(BlockedPop { waiter, deadline: Instant::now() + timeout, _lease: lease }))
 }

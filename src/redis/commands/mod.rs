@@ -188,6 +188,21 @@ impl CommandSpec {
             && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
     }
 
+    /// Whether the command may change a key.
+    pub(super) fn writes_keys(&self) -> bool {
+        self.access.writes() && self.group != Group::Messages
+    }
+
+    /// Whether the reply is about the node that runs the command.
+    pub(super) fn describes_node(&self) -> bool {
+        self.group == Group::Server || (self.group == Group::Messages && !self.access.writes())
+    }
+
+    /// Whether the command works on the client's connection, or on other connections of its node.
+    pub(super) fn needs_connection(&self) -> bool {
+        self.group == Group::Connection && !self.is_for_scripts()
+    }
+
     pub(super) fn is_about_scripts(&self) -> bool {
         self.group == Group::Scripts
     }

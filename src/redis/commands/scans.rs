@@ -202,6 +202,9 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
         return Err(SYNTAX);
     }
+    if database.is_none() {
+        (0..DATABASES.len()).try_for_each(|database| call.turn.enter(database))?;
+    }
     let after = if let Some(Unfinished::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;

@@ -30,6 +30,8 @@ pub(super) fn sha_of(bytes: &[u8]) -> Sha {
 
 pub(in crate::redis) struct Script {
     pub(in crate::redis) sha: Sha,
+    /// Only on a node with ordered databases, whose primary may ask for it.
+    pub(in crate::redis) source: Option<Box<[u8]>>,
     pub(super) bytecode: Box<[u8]>,
     /// Whether it writes, by its shebang. `None` if it has none.
     pub(super) writes: Option<bool>,
@@ -37,7 +39,7 @@ pub(in crate::redis) struct Script {
 }
 
 impl Script {
-    pub(super) fn compile(sha: Sha, source: &[u8]) -> Result<Self> {
+    pub(super) fn compile(sha: Sha, source: &[u8], keeps_source: bool) -> Result<Self> {
         let (writes, body) = if source.starts_with(b"#!") {
             let (shebang, body) =
                 source.split_at(memchr::memchr(b'\n', source).ok_or(error("Invalid script shebang"))?);
@@ -47,11 +49,12 @@ impl Script {
         };
         let bytecode = compile_script(body)
             .map_err(|text| format!("Error compiling script (new function): user_script:{text:.512}"))?;
-        Ok(Self { sha, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
+        let source = keeps_source.then(|| source.into());
+        Ok(Self { sha, source, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
     }
 
     fn memory_bytes(&self) -> usize {
-        ENTRY_BYTES + self.bytecode.len()
+        ENTRY_BYTES + self.bytecode.len() + self.source.as_ref().map_or(0, |source| source.len())
     }
 }
 

@@ -118,7 +118,7 @@ impl ResultEncoder {
         encoder.value(result, 0)?;
         if let Some(text) = encoder.buffer.bytes.strip_prefix(b"-") {
             let code = COUNTED_CODES.into_iter().find(|code| text.starts_with(code.as_bytes()));
-            encoder.buffer.errors.push(code.unwrap_or(COUNTED_CODES[0]));
+            encoder.buffer.errors.push(code.unwrap_or(COUNTED_CODES[0]).into());
         }
         Ok(Reply::Encoded(Box::new(encoder.buffer)))
     }

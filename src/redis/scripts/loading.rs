@@ -6,9 +6,11 @@ use super::cache::{Script, sha_of};
 use super::compiler::MAX_SOURCE_BYTES;
 use super::limits::StopReason;
 use super::run::past_limit;
+use crate::redis::ServerState;
 use crate::redis::call::Call;
 use crate::redis::error::{Need, Result, over_limit};
 use crate::redis::limits::FIXED;
+use crate::redis::turn::TurnPermits;
 
 /// A longer script needs a long turn to be compiled.
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
@@ -34,7 +36,7 @@ pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> 
     if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
         return Err(past_limit(call, StopReason::Time));
     }
-    let script = Arc::new(Script::compile(sha, source)?);
+    let script = Arc::new(Script::compile(sha, source, call.server.forwarding.is_on())?);
     cache.insert(script.clone());
     Ok(script)
 }
@@ -44,4 +46,25 @@ pub(in crate::redis) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<S
     let script = load(call, source)?;
     call.server.scripts.cache.pin(&script);
     Ok(script)
+}
+
+/// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
+pub(in crate::redis) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
+    if source.len() > MAX_SOURCE_BYTES {
+        return;
+    }
+    let (cache, sha) = (&server.scripts.cache, sha_of(source));
+    let mut script = cache.find(&sha);
+    if script.is_none() {
+        let mut permits = TurnPermits::default();
+        if source.len() > MAX_ORDINARY_SOURCE_BYTES {
+            server.turns.wait_for_large(&mut permits).await;
+        }
+        let source = source.to_vec();
+        let compiled = server.scripts.thread.run(move || Script::compile(sha, &source, true).ok()).await;
+        script = compiled.flatten().map(Arc::new).inspect(|script| cache.insert(script.clone()));
+    }
+    if let Some(script) = script.filter(|_| pins) {
+        cache.pin(&script);
+    }
 }

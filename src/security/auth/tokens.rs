@@ -62,6 +62,21 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// Returns the rights of a token that a peer has checked. Unknown scopes are left out.
+    pub fn of_peer(name: String, scopes: &[String], prefixes: Option<Vec<String>>) -> Self {
+        let scopes = Scope::ALL.into_iter().filter(|scope| scopes.iter().any(|name| name == scope.name())).collect();
+        Self { hash: TokenHash::default(), name, scopes, prefixes }
+    }
+
+    pub fn scopes(&self) -> &[Scope] {
+        &self.scopes
+    }
+
+    /// `None` stands for all keys.
+    pub fn prefixes(&self) -> Option<&[String]> {
+        self.prefixes.as_deref()
+    }
+
     /// The token's name in the file.
     pub fn name(&self) -> &str {
         &self.name

@@ -39,7 +39,7 @@ impl CollectionType {
         matches!(self, Self::Hash | Self::SortedSet)
     }
 
-    pub(crate) fn of_number(number: u8) -> Option<Self> {
+    pub fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 }

@@ -1,0 +1,118 @@
+//! Both ends of a [`Bundle`]: the node that sends its errands, and the primary or the witness that answers.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::causality::VersionVector;
+use crate::format::forwarding::{BatchOutcome, Bundle, BundleAnswer, ForwardedBatch};
+use crate::node::NodeHandle;
+use crate::roles::{HeldOps, ReplyVerdict, Route, WriteTicket};
+
+/// How long a node waits for the ops of a bundle's sender. Then it declines, and the sender tries again.
+const VECTOR_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What an ordered write needs of a peer.
+pub struct Errand {
+    pub(super) ticket: WriteTicket,
+    pub(super) kind: ErrandKind,
+}
+
+pub(super) enum ErrandKind {
+    /// If the sender is dropped, the batch is in doubt.
+    Batch(Box<ForwardedBatch>, oneshot::Sender<BatchOutcome>),
+    /// If the sender is dropped, the peer has not confirmed.
+    Witness(oneshot::Sender<()>),
+}
+
+impl Errand {
+    pub fn batch(&self) -> Option<&ForwardedBatch> {
+        if let ErrandKind::Batch(batch, _) = &self.kind { Some(batch) } else { None }
+    }
+}
+
+impl NodeHandle {
+    /// Makes a bundle of the errands that are still wanted, and passes on their outcomes. `call` sends it once, and returns
+    /// `None` if the peer may have got it but has not answered.
+    pub async fn send_bundle<F>(&self, errands: Vec<Errand>, call: impl FnOnce(Bundle) -> F)
+    where
+        F: Future<Output = Option<BundleAnswer>>,
+    {
+        let mut standing = self.shared.ordering.standing.subscribe();
+        let present = standing.borrow().ticket;
+        let (mut batches, mut replies, mut confirmations) = (Vec::new(), Vec::new(), Vec::new());
+        for Errand { ticket, kind } in errands {
+            match kind {
+                ErrandKind::Batch(_, reply) if Some(ticket) != present => drop(reply.send(BatchOutcome::Declined)),
+                ErrandKind::Batch(batch, reply) if !reply.is_closed() => {
+                    batches.push(*batch);
+                    replies.push(reply);
+                }
+                ErrandKind::Witness(reply) if Some(ticket) == present && !reply.is_closed() => {
+                    confirmations.push(reply)
+                }
+                ErrandKind::Batch(..) | ErrandKind::Witness(_) => {}
+            }
+        }
+        let Some(ticket) = present.filter(|_| !replies.is_empty() || !confirmations.is_empty()) else { return };
+        let answer = tokio::select! {
+            answer = call(Bundle { tenure: ticket.tenure, vector: self.view().vector.clone(), batches }) => answer,
+            _ = standing.wait_for(|standing| standing.ticket != present) => None,
+        };
+        match answer {
+            None => {}
+            Some(BundleAnswer::Declined) => replies.into_iter().for_each(|it| drop(it.send(BatchOutcome::Declined))),
+            Some(BundleAnswer::Accepted(vector, outcomes)) => {
+                confirmations.into_iter().for_each(|confirmation| _ = confirmation.send(()));
+                let may_reply = !replies.is_empty() && self.until_follower_has(ticket, &vector).await;
+                for (reply, outcome) in replies.into_iter().zip(outcomes) {
+                    if may_reply || !outcome.has_replies() {
+                        let _ = reply.send(outcome);
+                    }
+                }
+            }
+        }
+    }
+
+    pub async fn answer_bundle(&self, Bundle { tenure, vector, batches }: Bundle) -> BundleAnswer {
+        let ticket = self.shared.ordering.standing.borrow().ticket;
+        let Some(ticket) = ticket.filter(|ticket| ticket.tenure == tenure) else { return BundleAnswer::Declined };
+        if timeout(VECTOR_PATIENCE, self.until_follower_has(ticket, &vector)).await != Ok(true) {
+            return BundleAnswer::Declined;
+        }
+        if batches.is_empty() {
+            return BundleAnswer::Accepted(VersionVector::new(), Vec::new());
+        }
+        match self.try_open(None) {
+            Ok(write) if write.ticket == ticket && !write.is_forwarded() => {
+                let outcomes = join_all(batches.into_iter().map(|batch| write.run_here(batch))).await;
+                BundleAnswer::Accepted(self.view().vector.clone(), outcomes)
+            }
+            Err(Route::NoMajority) => {
+                BundleAnswer::Accepted(VersionVector::new(), vec![BatchOutcome::NoMajority; batches.len()])
+            }
+            _ => BundleAnswer::Declined,
+        }
+    }
+
+    /// Waits until this node has some ops. Returns `false` if it leaves the ticket's tenure first, or can't store them.
+    async fn until_follower_has(&self, ticket: WriteTicket, ops: &VersionVector) -> bool {
+        let mut views = self.shared.view.clone();
+        let mut standing = self.shared.ordering.standing.subscribe();
+        loop {
+            // The view comes first, and the lock keeps a change of the tenure out. So the next tenure begins with these ops.
+            let view = views.borrow_and_update().clone();
+            let held = HeldOps { vector: &view.vector, ancestry: &view.ancestry };
+            let verdict = self.shared.roles.choice.lock().standing().at_follower(ticket, held, ops);
+            if verdict != ReplyVerdict::Wait || view.read_only || self.shared.disk_reserve.refuses_peers() {
+                return verdict == ReplyVerdict::Send;
+            }
+            tokio::select! {
+                change = views.changed() => if change.is_err() { return false },
+                _ = standing.changed() => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Ordered databases: the steps that may write to one run at the primary. `docs/redis/ordered.md` describes them for users.
+//!
+//! The connection asks which of its next steps are [such steps](split). A local batch that turns out to reach into an
+//! ordered database, as `MOVE` can, is dropped and comes here, too. The steps and what they need of the session become a
+//! [`message`], which the node takes to the [`primary`], even if it is the primary itself. A [`blocking`] command waits here,
+//! at its client's node.
+//!
+//! Invariants:
+//! - A batch is sent again only if it is known that nothing of it has run.
+//! - This node has room for the replies before it sends a batch. The primary never waits for such room.
+
+mod blocking;
+mod message;
+mod primary;
+
+use std::io;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use prometheus::{IntCounter, IntCounterVec};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+
+use super::ServerState;
+use super::batch::BatchResult;
+use super::call::{ClientSession, Unfinished};
+use super::commands::{Access, CommandSpec};
+use super::error::{CommandError, refusal};
+use super::executor::{Outcome, Submission};
+use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
+use super::pipeline::Step;
+use super::reply::ReplyBuffer;
+use super::socket::Socket;
+use crate::format::forwarding::{BatchOutcome, BatchReplies};
+use crate::node::{NodeHandle, OrderRefusal, OrderedSettings, OrderedWrite};
+
+/// Every batch has room for replies of this size.
+const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
+/// So many batches at a time have this room in advance, which spares them a second round trip for a larger reply.
+const ADVANCES: usize = 128;
+const ADVANCE_BYTES: usize = 256 << 10;
+/// A larger batch would delay the others of its bundle.
+const MAX_SHARING_BYTES: usize = 256 << 10;
+
+pub(super) struct Forwarding {
+    /// Has no databases if the node has no peers, because one node gives all writes an order by itself.
+    pub(super) settings: OrderedSettings,
+    advances: Semaphore,
+    ran_here: IntCounter,
+    forwarded: IntCounter,
+    in_doubt: IntCounter,
+    refused: IntCounter,
+}
+
+impl Forwarding {
+    pub(super) fn new(node: &NodeHandle, batches: &IntCounterVec) -> Self {
+        let settings = node.ordered_settings().filter(|_| node.members().count > 1).unwrap_or_default();
+        let [ran_here, forwarded, in_doubt, refused] =
+            ["primary", "forwarded", "in-doubt", "refused"].map(|outcome| batches.with_label_values(&[outcome]));
+        Self { settings, advances: Semaphore::new(ADVANCES), ran_here, forwarded, in_doubt, refused }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.settings.databases != 0
+    }
+}
+
+/// The first steps of a batch.
+pub(super) enum BatchPart {
+    Local(Range<usize>),
+    Ordered(Range<usize>),
+}
+
+/// Reads between two writes go along with them, so that a pipeline takes one round trip.
+pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, session: &ClientSession) -> BatchPart {
+    if !server.forwarding.settings.has(session.database) || !session.is_authenticated {
+        return BatchPart::Local(batch);
+    }
+    let writes = |index: &usize| steps[*index].has(CommandSpec::writes_keys);
+    let can_travel = |index: &usize| match &steps[*index] {
+        Step::Command(_) | Step::Exec(Ok(_)) => writes(index) || !steps[*index].has(CommandSpec::describes_node),
+        Step::Queued => true,
+        Step::Exec(Err(_)) | Step::Fail(_) => false,
+    };
+    match batch.clone().find(writes) {
+        None => BatchPart::Local(batch),
+        Some(first) if first > batch.start => BatchPart::Local(batch.start..first),
+        Some(first) => {
+            BatchPart::Ordered(first..batch.take_while(can_travel).filter(writes).last().unwrap_or(first) + 1)
+        }
+    }
+}
+
+/// Runs at least the first step at the primary, unless it blocks. While there is no primary, `closing` ends the wait.
+pub(super) async fn execute(
+    server: &Arc<ServerState>,
+    steps: &[Step],
+    submission: &mut Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
+    mut closing: Pin<&mut impl Future<Output = ()>>,
+) -> io::Result<Outcome> {
+    let Submission { socket, session, standing_refusal, trace } = submission;
+    let forwarding = &server.forwarding;
+    if let Some(error) = standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
+        return Ok(refuse(forwarding, error));
+    }
+    if let Some(Unfinished::Pop(pop)) = &session.unfinished
+        && !blocking::may_fetch(server, pop).await
+    {
+        return Ok(Outcome::Done(BatchResult::empty(session.clone())));
+    }
+    let advance = forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
+    let mut reply_bytes = if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES };
+    let mut reply_memory = ReplyMemory::default();
+    let mut is_alone = false;
+    let mut lacking_scripts = Vec::new();
+    loop {
+        let mut batch = message::encode(server, steps, session, &lacking_scripts).await;
+        batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
+        batch.reply_bytes = reply_bytes;
+        batch.trace = *trace;
+        let write = match open(server, steps, socket, closing.as_mut()).await? {
+            Some(Ok(write)) => write,
+            Some(Err(refusal)) => return Ok(refuse(forwarding, refusal.into())),
+            None => return Ok(Outcome::Abandoned),
+        };
+        let ran = if write.is_forwarded() { &forwarding.forwarded } else { &forwarding.ran_here };
+        match write.run(batch).await {
+            BatchOutcome::Ran(replies) => {
+                ran.inc();
+                return Ok(Outcome::Done(BatchResult { reply_memory, ..result(server, session, replies) }));
+            }
+            BatchOutcome::InDoubt => {
+                forwarding.in_doubt.inc();
+                return Ok(Outcome::InDoubt);
+            }
+            BatchOutcome::NoMajority => return Ok(refuse(forwarding, OrderRefusal::NoMajority.into())),
+            BatchOutcome::Declined => {}
+            BatchOutcome::NeedsScripts(scripts) => lacking_scripts = scripts,
+            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => is_alone = true,
+            BatchOutcome::NeedsOwnBundle(bytes) => {
+                is_alone = true;
+                // The replies of a transaction grow step by step. Twice the room spares many round trips.
+                reply_bytes = bytes.max(2 * reply_bytes);
+                drop(reply_memory);
+                socket.until_room_for_replies().await?;
+                reply_memory = socket.beside(ReplyMemory::wait_for(reply_bytes, server)).await?;
+            }
+        }
+    }
+}
+
+/// Waits for a primary. Returns `None` if the connection ends first.
+async fn open<'a>(
+    server: &'a ServerState,
+    steps: &[Step],
+    socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+    closing: Pin<&mut impl Future<Output = ()>>,
+) -> io::Result<Option<Result<OrderedWrite<'a>, OrderRefusal>>> {
+    // A worker that has timed out must take no job. A tool that has only closed its output still gets its `SET`.
+    let takes_values =
+        || steps.iter().any(|step| step.has(|spec| matches!(spec.access, Access::Update | Access::Script)));
+    tokio::select! {
+        biased;
+        write = server.node.open_ordered_write() => Ok(Some(write)),
+        gone = socket.until(|socket| socket.has_ended && takes_values()) => gone.map(|()| None),
+        () = closing => Ok(None),
+    }
+}
+
+/// Refuses only the first step, because the others may be reads.
+fn refuse(forwarding: &Forwarding, error: CommandError) -> Outcome {
+    forwarding.refused.inc();
+    Outcome::Refused { steps: 1, error }
+}
+
+/// Returns the refusal of a transaction that would change a connection at the primary.
+fn changes_connection(step: &Step) -> Option<CommandError> {
+    let command = step.commands().iter().find(|command| command.spec.needs_connection())?;
+    let name = command.spec.name.to_ascii_uppercase();
+    let message = format!("Transaction discarded because it writes to an ordered database: send {name} outside of it");
+    Some(refusal("EXECABORT", message))
+}
+
+fn result(server: &ServerState, before: &ClientSession, replies: BatchReplies) -> BatchResult {
+    let BatchReplies { finished, bytes, errors, dot, database, watches, awaited } = replies;
+    let errors = errors.into_iter().map(Into::into).collect();
+    let watched = before.watched.clone().filter(|_| watches);
+    let mut result = BatchResult {
+        finished,
+        replies: ReplyBuffer { bytes: bytes.into(), errors, refusals: Vec::new() },
+        reply_memory: ReplyMemory::default(),
+        session: ClientSession { database: database.into(), watched, ..before.clone() },
+        dot,
+    };
+    blocking::after_attempt(server, &mut result, awaited);
+    result
+}

@@ -1,0 +1,97 @@
+//! Takes the errands of ordered writes to one peer. Those that wait at the same time share a bundle.
+//!
+//! A bundle leaves at once if none is under way. Otherwise it waits for an answer, or for a moment that grows with the
+//! number of bundles under way. So a long link has evenly spaced bundles, and no errand waits for another's round trip.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::failure::PushFailure;
+use super::transport::Transport;
+use crate::format::forwarding::{Bundle, BundleAnswer, ForwardedBatch};
+use crate::node::{Errand, NodeHandle};
+
+/// How many shared bundles are under way at most, and how much later each lets the next one leave.
+const MAX_BUNDLES: usize = 48;
+const SPACING: Duration = Duration::from_micros(150);
+/// A bundle of this size takes no more errands.
+const FULL_BYTES: usize = 256 << 10;
+
+/// Batches that travel alone have so many places. A large one takes a place for each [`PLACE_BYTES`].
+const PLACES: usize = 12;
+const PLACE_BYTES: usize = 4 << 20;
+
+struct Courier {
+    node: NodeHandle,
+    transport: Transport,
+    places: Semaphore,
+}
+
+pub(super) async fn keep_sending(mut errands: mpsc::Receiver<Errand>, transport: Transport, node: NodeHandle) {
+    let courier = Arc::new(Courier { node, transport, places: Semaphore::new(PLACES) });
+    let (mut shared, mut alone) = (JoinSet::new(), JoinSet::new());
+    let mut last_sent = Instant::now();
+    while let Some(first) = errands.recv().await {
+        while shared.try_join_next().is_some() || alone.try_join_next().is_some() {}
+        let due = last_sent + SPACING * shared.len() as u32;
+        let has_room = shared.len() < MAX_BUNDLES;
+        tokio::select! {
+            biased;
+            _ = shared.join_next() => {}
+            () = sleep_until(due), if has_room => {}
+        }
+        let (mut bundle, mut bytes) = (Vec::new(), 0);
+        let mut next = Some(first);
+        while let Some(errand) = next {
+            let size = errand.batch().map_or(0, ForwardedBatch::size);
+            if errand.batch().is_some_and(|batch| batch.is_alone) {
+                alone.spawn(courier.clone().send_alone(errand, size));
+            } else {
+                bundle.push(errand);
+                bytes += size;
+            }
+            next = if bytes < FULL_BYTES { errands.try_recv().ok() } else { None };
+        }
+        shared.spawn(courier.clone().send(bundle));
+        last_sent = Instant::now();
+    }
+}
+
+impl Courier {
+    async fn send_alone(self: Arc<Self>, errand: Errand, bytes: usize) {
+        let _places = self.places.acquire_many(bytes.div_ceil(PLACE_BYTES).min(PLACES) as u32).await;
+        self.clone().send(vec![errand]).await;
+    }
+
+    async fn send(self: Arc<Self>, errands: Vec<Errand>) {
+        self.node.send_bundle(errands, |bundle| self.call(bundle)).await;
+    }
+
+    async fn call(&self, bundle: Bundle) -> Option<BundleAnswer> {
+        let batches = bundle.batches.len();
+        match self.transport.commands(bundle).await {
+            Ok(answer) => Some(answer),
+            Err(failure) if batches == 0 || has_not_arrived(&failure) => Some(BundleAnswer::Declined),
+            Err(failure) => {
+                tracing::warn!(batches, "commands are in doubt, because the primary has not answered: {failure}");
+                None
+            }
+        }
+    }
+}
+
+/// A proxy may answer with any status after it has passed a request on. So only the node's own refusals count.
+fn has_not_arrived(failure: &PushFailure) -> bool {
+    match failure {
+        PushFailure::Lookup(_)
+        | PushFailure::Connect(_)
+        | PushFailure::ConnectTimeout(_)
+        | PushFailure::NotAdmitted(_) => true,
+        PushFailure::Unavailable(body) => body.contains("/problems/overloaded"),
+        _ => false,
+    }
+}
