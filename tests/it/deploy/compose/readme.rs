@@ -71,6 +71,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     built_anew(&clone, &image);
     with_another_secret(&clone).await;
     with_a_new_disk(&clone).await;
+    with_ordered_databases(&clone).await;
     clone.types("docker compose down -v");
     let ours = format!("label=com.docker.compose.project={}", setting("COMPOSE_PROJECT_NAME"));
     for what in ["container", "volume", "network"] {
@@ -147,4 +148,16 @@ async fn with_a_new_disk(clone: &Clone) {
     let read = ["-s", "http://127.0.0.1:8001/read?key=cart"];
     let has_it = async || (succeed(Command::new("curl").args(read)).stdout == b"both").then_some(());
     until(has_it, async || "node1 did not get the data again".to_owned()).await;
+}
+
+/// A running cluster gets ordered databases with the README's command.
+async fn with_ordered_databases(clone: &Clone) {
+    const HEADING: &str = "## Exact ids, locks and queues";
+    lines_to_type(README, HEADING).for_each(|line| clone.types(line));
+    has_its_data();
+    type_sections(README, &[HEADING]).await;
+    // A local database would usually give the same replies. At most one of the two nodes is the primary.
+    let pages = ["-s", "http://127.0.0.1:8001/metrics", "http://127.0.0.1:8002/metrics"];
+    let metrics = String::from_utf8(succeed(Command::new("curl").args(pages)).stdout).unwrap();
+    assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
 }
