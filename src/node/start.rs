@@ -81,11 +81,8 @@ pub fn start(
         replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
     let history = Arc::new(History::behind(recovered.checkpoint.position));
     let (order_senders, orders): (_, Vec<_>) = replica_options.peers.iter().map(|_| mpsc::channel(1)).unzip();
-    let mut replica = Replica::new(replica_options, seed, recovered);
-    let epoch = Instant::now();
-    replica.set_time(Now { mono: MonoMs(0), wall: wall_now() });
+    let (replica, epoch) = start_replica(replica_options, seed, recovered);
     let (view_sender, view) = watch::channel(Arc::new(replica.view()));
-    warn_of_incarnations(&view.borrow(), members.own);
     let (commands, sink) = (Arc::new(Inbox::default()), SinkSlot::default());
     let events = Arc::new(KeyspaceEvents::new(sink.clone(), view.clone(), epoch));
     let (ended_sender, ended) = oneshot::channel();
@@ -139,6 +136,16 @@ pub fn start(
         held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
     };
     Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
+}
+
+/// Also returns the zero of the replica's monotonic time.
+fn start_replica(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> (Replica, Instant) {
+    let own = options.node;
+    let mut replica = Replica::new(options, seed, recovered);
+    let epoch = Instant::now();
+    replica.set_time(Now { mono: MonoMs(0), wall: wall_now() });
+    warn_of_incarnations(&replica.view(), own);
+    (replica, epoch)
 }
 
 fn disk_reserve(

@@ -3,7 +3,10 @@
 //! Promises: a node with a secret sends nothing unsigned, and an answer without a valid signature can only be a
 //! failure. This module must not look into what is sent.
 
+use std::hash::{BuildHasher, RandomState};
+
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 
 use super::connection::{CallBody, PeerConnection, PeerReply};
 use super::failure::PushFailure;
@@ -19,18 +22,25 @@ const TRIES: usize = 3;
 
 const METHOD: &str = "POST";
 
-/// Makes the calls to one peer. Each instance signs with a series of its own.
+/// Makes the calls to one peer.
 pub(super) struct PeerCalls {
     keys: SharedKeyring,
-    caller: RequestSigner,
+    own: NodeId,
+    /// The peer's challenge, if it is known.
+    challenge: Mutex<Option<Challenge>>,
+    /// Each request that is under way has a signer of its own. The peer would take one that many of its series have
+    /// overtaken for a replay.
+    idle_signers: Mutex<Vec<RequestSigner>>,
 }
 
 impl PeerCalls {
     pub(super) fn new(keys: SharedKeyring, own: NodeId) -> Self {
-        use std::hash::{BuildHasher, RandomState};
-        // Each `RandomState` has other keys, so the number differs each time. It must be new, not secret.
-        let series = RandomState::new().hash_one(own.0);
-        Self { keys, caller: RequestSigner::new(own.0, series) }
+        Self { keys, own, challenge: Mutex::default(), idle_signers: Mutex::default() }
+    }
+
+    fn new_signer(&self) -> RequestSigner {
+        // Each `RandomState` has other keys, so the series differs each time. It must be new, not secret.
+        RequestSigner::new(self.own.0, RandomState::new().hash_one(self.own.0))
     }
 
     /// Sends a request and returns the answer, whose signature is valid if this node has a secret.
@@ -42,21 +52,26 @@ impl PeerCalls {
     ) -> Result<PeerReply, PushFailure> {
         let keys = self.keys.current();
         if keys.signing_id().is_none() {
-            let reply = wire.post(path, body, &self.caller.unsigned()).await?;
+            let reply = wire.post(path, body, &self.new_signer().unsigned()).await?;
             return if reply.status == StatusCode::UNAUTHORIZED { Err(refused(&reply)) } else { Ok(reply) };
         }
         let digest = digest(body.clone()).await?;
-        let mut tries = 0;
+        let mut tried = Vec::new();
         loop {
-            let challenge = match self.caller.challenge() {
+            let known = *self.challenge.lock();
+            let challenge = match known {
                 Some(challenge) => challenge,
                 None => self.hello(wire, &keys).await?,
             };
-            tries += 1;
+            if tried.contains(&challenge) {
+                // The refusal was not the peer's, so the peer may have taken the request.
+                return Err(PushFailure::NotAdmitted(explained(RejectReason::OtherChallenge).to_owned()));
+            }
             match self.signed(wire, &keys, path, Some(challenge), body.clone(), digest).await? {
                 Ok(reply) => return Ok(reply),
-                Err(reply) if tries < TRIES && reason(&reply) == Some(RejectReason::OtherChallenge) => {
-                    self.caller.forget(challenge);
+                Err(reply) if tried.len() + 1 < TRIES && reason(&reply) == Some(RejectReason::OtherChallenge) => {
+                    self.challenge.lock().take_if(|known| *known == challenge);
+                    tried.push(challenge);
                 }
                 Err(reply) => return Err(refused(&reply)),
             }
@@ -72,7 +87,7 @@ impl PeerCalls {
             Err(reply) => return Err(refused(&reply)),
         };
         let challenge = SignedCall::challenge(&reply.body).map_err(PushFailure::NotProven)?;
-        self.caller.learn(challenge);
+        *self.challenge.lock() = Some(challenge);
         Ok(challenge)
     }
 
@@ -86,9 +101,11 @@ impl PeerCalls {
         body: CallBody,
         digest: Digest,
     ) -> Result<Result<PeerReply, PeerReply>, PushFailure> {
-        let call = self.caller.sign(keys, METHOD, path, challenge, digest);
-        let call = call.expect("these keys sign");
-        let reply = wire.post(path, body, call.header()).await?;
+        let signer = self.idle_signers.lock().pop().unwrap_or_else(|| self.new_signer());
+        let call = signer.sign(keys, METHOD, path, challenge, digest).expect("these keys sign");
+        let reply = wire.post(path, body, call.header()).await;
+        self.idle_signers.lock().push(signer);
+        let reply = reply?;
         match call.check(reply.proof.as_deref(), reply.status.as_u16(), &reply.content_type, &reply.body) {
             Ok(()) => Ok(Ok(reply)),
             // A refusal changes nothing, so its reason is used even without a signature.

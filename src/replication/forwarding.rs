@@ -84,13 +84,10 @@ impl Courier {
     }
 }
 
-/// A proxy may answer with any status after it has passed a request on. So only the node's own refusals count.
+/// A proxy may answer with any status after it has passed a request on. So only the node's refusal of a connection counts.
 fn has_not_arrived(failure: &PushFailure) -> bool {
     match failure {
-        PushFailure::Lookup(_)
-        | PushFailure::Connect(_)
-        | PushFailure::ConnectTimeout(_)
-        | PushFailure::NotAdmitted(_) => true,
+        PushFailure::Lookup(_) | PushFailure::Connect(_) | PushFailure::ConnectTimeout(_) => true,
         PushFailure::Unavailable(body) => body.contains("/problems/overloaded"),
         _ => false,
     }

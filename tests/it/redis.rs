@@ -18,6 +18,7 @@ mod examples;
 mod faults;
 mod floats;
 mod floods;
+mod forwarding;
 mod generator;
 mod http;
 mod info;

@@ -7,8 +7,8 @@ mod replica;
 
 use causeway_protocol::causality::{Incarnation, NodeId, Origin};
 use causeway_protocol::format::{
-    FormatError, ancestry, backup, base, checkpoint, context, frame, identity, message, op, report, role, siblings,
-    state_transfer,
+    FormatError, ancestry, backup, base, checkpoint, context, forwarding, frame, identity, message, op, report, role,
+    siblings, state_transfer,
 };
 
 pub use replica::replica;
@@ -71,6 +71,8 @@ pub fn push(input: &[u8]) {
     match kind {
         0 => same(&sealed(rest), message::decode_answer, message::encode_answer),
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
+        249 => same(&sealed(rest), forwarding::decode_bundle, forwarding::encode_bundle),
+        250 => same(&sealed(rest), forwarding::decode_answer, forwarding::encode_answer),
         251 => same(&sealed(rest), role::decode, role::encode),
         252 => same(&sealed(rest), state_transfer::decode_answer, state_transfer::encode_answer),
         253 => same(&sealed(rest), state_transfer::decode_chunk, |chunk| {

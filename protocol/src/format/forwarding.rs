@@ -8,7 +8,7 @@ use super::role::Tenure;
 use super::{FormatError, dto};
 use crate::causality::{Dot, VersionVector};
 use crate::replica::TraceContext;
-use crate::types::KeyVersion;
+use crate::types::{Expiry, KeyVersion};
 
 const BUNDLE: &str = "bundle of commands";
 const ANSWER: &str = "answer to a bundle of commands";
@@ -40,7 +40,7 @@ pub struct ForwardedBatch {
     #[n(3)]
     pub rights: Option<ForwardedRights>,
     #[n(4)]
-    pub watched: Vec<(String, KeyVersion)>,
+    pub watched: Vec<WatchedKey>,
     /// The texts of scripts that the primary has asked for.
     #[n(5)]
     pub scripts: Vec<ByteVec>,
@@ -62,9 +62,28 @@ impl ForwardedBatch {
     pub fn size(&self) -> usize {
         const PART_BYTES: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
-        let watched = self.watched.iter().map(|(key, version)| key.len() + size_of_val(&version[..]));
+        let watched = self.watched.iter().map(|it| it.key.len() + size_of_val(&it.version[..]));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
         size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| PART_BYTES + bytes).sum::<usize>()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct WatchedKey {
+    #[n(0)]
+    pub key: String,
+    #[n(1)]
+    version: Vec<(Dot, Option<Expiry>)>,
+}
+
+impl WatchedKey {
+    pub fn new(key: &str, version: &KeyVersion) -> Self {
+        let version = version.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect();
+        Self { key: key.to_owned(), version }
+    }
+
+    pub fn version(&self) -> KeyVersion {
+        self.version.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect()
     }
 }
 

@@ -71,3 +71,31 @@ fn each_open_port_without_tokens_gets_one_warning() {
     assert_eq!(warnings("127.0.0.1:8000", "[::1]:6379", ""), both[..0]);
     assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", &tokens), both[..0]);
 }
+
+#[test]
+fn ordered_databases_are_all_none_or_a_list() {
+    let with = |databases| node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379"), ("CAUSEWAY_REDIS_ORDERED", databases)]);
+    for (text, bits) in [("", None), ("None", None), ("ALL", Some(0xffff)), ("0", Some(1)), ("15, 2,", Some(0x8004))] {
+        assert_eq!(load(&with(text)).unwrap().ordered.map(|it| it.databases), bits, "{text}");
+    }
+    for text in ["16", "-1", "all,1", "true"] {
+        assert!(problems(&with(text))[0].contains("such as 0,2"), "{text}");
+    }
+    let without_port = load(&node0(&[("CAUSEWAY_REDIS_ORDERED", "all")])).unwrap();
+    assert_eq!((without_port.ordered, without_port.warnings.len()), (None, 1));
+}
+
+#[test]
+fn majority_needs_ordered_databases_and_three_nodes() {
+    let with = |ports, databases| ConfigSources {
+        arguments: arguments("0", "8000", ports).arguments,
+        ..environment(&[
+            ("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379"),
+            ("CAUSEWAY_REDIS_ORDERED", databases),
+            ("CAUSEWAY_REDIS_ORDERED_MAJORITY", "1"),
+        ])
+    };
+    assert!(load(&with("8000,8001,8002", "all")).unwrap().ordered.unwrap().needs_majority);
+    assert!(problems(&with("8000,8001", "all"))[0].contains("fewer than three nodes"));
+    assert!(problems(&with("8000,8001,8002", ""))[0].contains("CAUSEWAY_REDIS_ORDERED beside it"));
+}

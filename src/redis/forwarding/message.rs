@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep};
+use crate::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey};
 use crate::redis::call::{ClientSession, Watchlist};
 use crate::redis::framing::RawCommand;
 use crate::redis::pipeline::{Invocation, Step};
@@ -61,7 +61,7 @@ pub(super) async fn encode(
         database: session.database as u8,
         speaks_resp3: session.resp == Resp::Three,
         rights: session.grant.as_deref().map(rights_of),
-        watched: watched.map(|(key, version)| (key.to_string(), version.clone())).collect(),
+        watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
         scripts: scripts.map(|source| source.into_vec().into()).collect(),
         wants_debugger: session.wants_debugger,
         reply_bytes: 0,
@@ -98,7 +98,7 @@ fn rights_of(grant: &Grant) -> ForwardedRights {
 /// Returns `None` if no node would have sent the batch.
 pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)> {
     let steps = batch.steps.into_iter().map(decode_step).collect::<Option<Vec<_>>>().filter(|it| !it.is_empty())?;
-    let keys = batch.watched.into_iter().map(|(key, version)| (key.into(), version)).collect();
+    let keys = batch.watched.iter().map(|watched| (watched.key.as_str().into(), watched.version())).collect();
     let session = ClientSession {
         resp: if batch.speaks_resp3 { Resp::Three } else { Resp::Two },
         database: Some(batch.database.into()).filter(|database| *database < DATABASES.len())?,

@@ -8,7 +8,7 @@ use super::verifier::RejectReason;
 /// How many of a series' latest numbers are remembered. Requests can overtake each other; older ones are refused.
 pub const WINDOW: u64 = 64;
 
-/// How many series are remembered. Each peer has a few, and new ones after each start.
+/// How many series are remembered. Each peer has one for each of its requests at a time, and new ones after each start.
 pub const MAX_SERIES: usize = 4096;
 
 /// The requests that a process has accepted under its current challenge.

@@ -1,8 +1,7 @@
 //! The sender's side: signs requests to one peer, and verifies that the answers come from a node that knows the secret.
 
 use std::sync::Arc;
-
-use parking_lot::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::header::{self, Challenge, Digest, RequestClaims};
 use super::keys::{Keyring, SigningKey};
@@ -12,15 +11,8 @@ use super::keys::{Keyring, SigningKey};
 pub struct RequestSigner {
     from: u32,
     series: u64,
-    state: Mutex<SignerState>,
-}
-
-#[derive(Debug, Default)]
-struct SignerState {
     /// The number of the last request.
-    number: u64,
-    /// The peer's challenge, if it is known.
-    challenge: Option<Challenge>,
+    number: AtomicU64,
 }
 
 /// The signature of a request, which also verifies the answer.
@@ -45,7 +37,7 @@ pub enum UnverifiedAnswer {
 impl RequestSigner {
     /// `from` is this node; `series` are random bits.
     pub fn new(from: u32, series: u64) -> Self {
-        Self { from, series, state: Mutex::default() }
+        Self { from, series, number: 0.into() }
     }
 
     /// Returns the header of an unsigned request.
@@ -55,8 +47,8 @@ impl RequestSigner {
 
     /// Signs a request. Returns `None` if these keys sign nothing.
     ///
-    /// Without a challenge, the request is a hello: the challenge in its answer ([`SignedCall::challenge`]) must be
-    /// given to [`learn`](Self::learn) before any other request can be signed.
+    /// Without a challenge, the request is a hello: all other requests must name the challenge in its answer
+    /// ([`SignedCall::challenge`]).
     pub fn sign(
         &self,
         keys: &Keyring,
@@ -66,33 +58,9 @@ impl RequestSigner {
         body: Digest,
     ) -> Option<SignedCall> {
         let key = keys.signing()?;
-        let mut state = self.state();
-        state.number += 1;
-        let (from, series, number) = (self.from, self.series, state.number);
-        drop(state);
+        let (from, series, number) = (self.from, self.series, self.number.fetch_add(1, Ordering::Relaxed) + 1);
         let (header, mac) = header::sign(key, &RequestClaims { method, path, from, challenge, series, number, body });
         Some(SignedCall { key: key.clone(), header, mac })
-    }
-
-    /// The peer's challenge, if it is known.
-    pub fn challenge(&self) -> Option<Challenge> {
-        self.state().challenge
-    }
-
-    /// Remembers the peer's challenge for the next requests.
-    pub fn learn(&self, challenge: Challenge) {
-        self.state().challenge = Some(challenge);
-    }
-
-    /// Forgets a challenge that the peer no longer accepts.
-    pub fn forget(&self, challenge: Challenge) {
-        let mut state = self.state();
-        // Another request may have learnt the new challenge already.
-        state.challenge.take_if(|known| *known == challenge);
-    }
-
-    fn state(&self) -> MutexGuard<'_, SignerState> {
-        self.state.lock()
     }
 }
 

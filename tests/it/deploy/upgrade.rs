@@ -7,6 +7,7 @@
 mod clearings;
 mod extended;
 mod kinds;
+mod ordered;
 mod unheard;
 
 use std::collections::BTreeMap;

@@ -15,7 +15,7 @@ pub(super) async fn until_blocked(client: &mut Client, count: usize) {
 }
 
 /// Returns a client for each command. They begin to wait in this order.
-async fn waiters<const N: usize>(port: u16, commands: [&str; N]) -> [Client; N] {
+pub(super) async fn waiters<const N: usize>(port: u16, commands: [&str; N]) -> [Client; N] {
     let (mut observer, mut clients) = (Client::connect(port), [port; N].map(Client::connect));
     until_blocked(&mut observer, 0).await;
     for (earlier, (client, command)) in clients.iter_mut().zip(commands).enumerate() {

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::RedisNode;
 use super::client::{Client, encode, is_error};
+use super::forwarding::OrderedNodes;
 use super::generator::Generator;
 use super::info::{clients, info};
 use super::server::RealRedis;
@@ -87,6 +88,8 @@ fn normalized(command: &str, reply: &Value) -> Value {
         "hrandfield" | "srandmember" | "zrandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => {
             shape(reply)
         }
+        // Redis has no replicas.
+        "wait" if reply.as_u64().is_some_and(|peers| peers <= 2) => shape(reply),
         "client" if reply.is_number() => shape(reply),
         _ => reply.clone(),
     }
@@ -137,13 +140,45 @@ fn compare(clients: &mut [Client; 2], commands: &[String], is_inline: bool) -> R
 #[ignore = "needs redis-server 7.0"]
 async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
+    let succeeded = compare_random_commands(COMMANDS, || servers.clients());
+    let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
+    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
+    let missing = all
+        .difference(&succeeded)
+        .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
+    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel", "slowlog"]);
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn forwarded_commands_and_scripts_get_the_replies_of_redis() {
+    compare_at_follower(COMMANDS / 20).await;
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn long_run_of_forwarded_commands_gets_the_replies_of_redis() {
+    compare_at_follower(COMMANDS).await;
+}
+
+/// Of the generator's databases, 0 and 15 are ordered, and 1 is local.
+async fn compare_at_follower(commands: usize) {
+    let nodes = OrderedNodes::start(&[("CAUSEWAY_REDIS_ORDERED", "0,2,15")]).await;
+    let redis = RealRedis::start(&[]).await;
+    let connect = || [nodes.follower(), redis.client()];
+    compare_random_commands(commands, connect);
+    scripts::compare(connect());
+}
+
+/// Returns the names of the commands that succeeded.
+fn compare_random_commands(count: usize, connect: impl Fn() -> [Client; 2]) -> BTreeSet<String> {
     let mut generator = Generator::new(Random::seed("differential"));
     let (mut succeeded, mut differences, mut sent) = (BTreeSet::new(), Vec::new(), 0);
     for episode in 0.. {
-        if sent >= COMMANDS || differences.len() == MAX_DIFFERENCES {
+        if sent >= count || differences.len() == MAX_DIFFERENCES {
             break;
         }
-        let mut clients = servers.clients();
+        let mut clients = connect();
         let mut rounds = vec![vec![format!("hello {}", 2 + episode % 2), "flushall".to_owned()]];
         rounds.extend((0..ROUNDS).map(|_| generator.commands()));
         rounds.push(vec!["quit".to_owned()]);
@@ -155,12 +190,7 @@ async fn random_commands_get_the_replies_of_redis() {
     }
     eprintln!("{sent} commands");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
-    let missing = all
-        .difference(&succeeded)
-        .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel", "slowlog"]);
+    succeeded
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples;
+use super::examples_of_bundles as bundles;
 use super::examples_of_floats as floats;
 use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
@@ -14,8 +15,8 @@ use crate::causality::CausalContext;
 use crate::format::removal::Sweep;
 use crate::format::siblings::KeyRecord;
 use crate::format::{
-    FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, report, role, siblings,
-    state_transfer,
+    FormatError, ancestry, base, checkpoint, context, file_usage, forwarding, identity, message, op, report, role,
+    siblings, state_transfer,
 };
 use crate::replica::{Protocol, Push, PushAnswer, Statement};
 use crate::types::{Siblings, Value};
@@ -51,6 +52,8 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
+golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);
 golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,

@@ -5,6 +5,7 @@ mod backup;
 mod canonical;
 mod context;
 mod examples;
+mod examples_of_bundles;
 mod examples_of_floats;
 mod examples_of_protocol_4;
 mod examples_of_protocol_5;
@@ -27,7 +28,7 @@ use strategies::{any_answer, any_base, any_checkpoint, any_op, any_push, any_rej
 type Decode = fn(&[u8]) -> Result<(), FormatError>;
 
 /// Every decoder of frames.
-const DECODERS: [(&str, Decode); 15] = [
+const DECODERS: [(&str, Decode); 17] = [
     ("op", |bytes| op::decode(bytes).map(drop)),
     ("siblings", |bytes| siblings::decode(bytes).map(drop)),
     ("checkpoint", |bytes| checkpoint::decode(bytes).map(drop)),
@@ -40,6 +41,8 @@ const DECODERS: [(&str, Decode); 15] = [
     ("report request", |bytes| report::decode_request(bytes).map(drop)),
     ("node report", |bytes| report::decode_report(bytes).map(drop)),
     ("role report", |bytes| super::role::decode(bytes).map(drop)),
+    ("bundle of commands", |bytes| super::forwarding::decode_bundle(bytes).map(drop)),
+    ("answer to a bundle of commands", |bytes| super::forwarding::decode_answer(bytes).map(drop)),
     ("chunk of a state", |bytes| super::state_transfer::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| super::backup::decode_part(bytes).map(drop)),
     ("answer to a chunk", |bytes| super::state_transfer::decode_answer(bytes).map(drop)),

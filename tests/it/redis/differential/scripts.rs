@@ -44,7 +44,11 @@ fn exchange(client: &mut Client, request: &[u8]) -> String {
 #[ignore = "needs redis-server 7.0"]
 async fn scripts_answer_as_in_redis() {
     let servers = Servers::start().await;
-    let (mut clients, mut differences) = (servers.clients(), Vec::new());
+    compare(servers.clients());
+}
+
+pub(super) fn compare(mut clients: [Client; 2]) {
+    let mut differences = Vec::new();
     let eval = |command: &str, script: &str| {
         let script = script.replace("<newline>", "\n");
         encode_words([command, &script, "1", "k", "a", "1.5"].into_iter().map(Vec::from))

@@ -1,0 +1,32 @@
+//! Ordered databases need this version on every node.
+
+use serde_json::json;
+
+use super::extended::switch;
+use super::{NODES, previous};
+use crate::redis::client::Client;
+use crate::support::cluster::Cluster;
+use crate::support::process::Launch;
+use crate::support::{free_ports, until};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of a release"]
+async fn ordered_writes_are_refused_with_the_name_of_an_older_peer() {
+    let ports = free_ports::<NODES>();
+    let ordered = |id: u32, launch: Launch| {
+        let listen = format!("127.0.0.1:{}", ports[id as usize]);
+        launch.with("CAUSEWAY_REDIS_LISTEN", &listen).with("CAUSEWAY_REDIS_ORDERED", "0")
+    };
+    let mut cluster =
+        Cluster::mesh_with(|id, launch| if id == 2 { launch.of(Some(&previous())) } else { ordered(id, launch) }).await;
+    cluster.until_acknowledged().await;
+    let mut client = Client::connect(ports[0]);
+    client.expect_error("SET a 1", "node 2 has an older one");
+    client.expect("GET a; SELECT 1; SET a 1; SELECT 0", json!([null, "+OK", "+OK", "+OK"]));
+    cluster.launches[2] = ordered(2, cluster.launches[2].clone());
+    switch(&mut cluster, 2, None).await;
+    for (port, id) in ports.into_iter().zip(1..) {
+        let taken = async || Client::connect(port).pipeline("INCR id")[0].as_u64();
+        assert_eq!(until(taken, async || "the write is still refused".into()).await, id);
+    }
+}

@@ -1,0 +1,69 @@
+//! Large, long and refused commands run once, too.
+
+use std::thread;
+
+use serde_json::json;
+
+use super::{ALL, OrderedNodes};
+use crate::redis::client::{assert_error, encode};
+
+#[tokio::test]
+async fn commands_and_replies_of_any_size_run_once() {
+    let nodes = OrderedNodes::start(&[ALL]).await;
+    for node in [nodes.followers[0], nodes.primary] {
+        let mut client = nodes.client(node);
+        for kibibytes in [31, 33, 255, 257, 1_100] {
+            let job = "j".repeat(kibibytes << 10);
+            client.call(&format!("DEL q n; RPUSH q {job} {job} {job} {job} last"));
+            let replies = client.pipeline("INCR n; LPOP q; LPOP q; MULTI; LPOP q; INCR n; LPOP q; EXEC; LPOP q");
+            let expected = json!([1, job, job, "+OK", "+QUEUED", "+QUEUED", "+QUEUED", [job, 2, job], "last"]);
+            assert!(json!(replies) == expected, "{kibibytes} KiB");
+        }
+    }
+}
+
+#[tokio::test]
+async fn refusals_and_long_commands_keep_their_place_in_a_pipeline() {
+    let settings = [ALL, ("CAUSEWAY_MAX_ENTRIES", "100"), ("CAUSEWAY_MAX_VALUE_BYTES", "1024")];
+    let nodes = OrderedNodes::start(&settings).await;
+    let mut client = nodes.follower();
+    let replies = client.pipeline("INCR n; SETRANGE a 1024 v; nonsense; LPOP n; MULTI; INCR n; GET; EXEC; INCR n");
+    for (at, error) in [(1, "CAUSEWAY_MAX_VALUE_BYTES"), (2, "unknown command"), (3, "WRONGTYPE"), (7, "EXECABORT")] {
+        assert_error(&replies[at], error);
+    }
+    assert_eq!([&replies[0], &replies[8]], [1, 2]);
+    let errors = nodes.cluster.api(nodes.followers[0]).metric(r#"causeway_redis_errors_total{code="WRONGTYPE"}"#);
+    assert_eq!(errors.await, Some(1.0));
+
+    client.call(&Vec::from_iter((0..1_000).map(|key| format!("SET {key} v"))).join("; "));
+    client.expect("INCR n; FLUSHDB; INCR n; DBSIZE", json!([3, "+OK", 1, 1]));
+
+    let slow = b"local n = redis.call('INCR', 'n') for i = 1, 300000 do end return n";
+    let clients = [(); 6].map(|()| nodes.follower());
+    let threads = clients.map(|mut client| thread::spawn(move || client.ask(&[b"EVAL", slow, b"0"]).as_u64()));
+    let mut numbers = threads.map(|thread| thread.join().unwrap().unwrap());
+    numbers.sort_unstable();
+    assert_eq!(numbers, [2, 3, 4, 5, 6, 7]);
+}
+
+#[tokio::test]
+#[ignore = "a flood"]
+async fn unread_replies_of_the_primary_take_bounded_memory() {
+    const MIB: usize = 1 << 20;
+    let nodes = OrderedNodes::start(&[ALL, ("CAUSEWAY_MAX_ANSWERS_BYTES", "16Mi")]).await;
+    let mut other = nodes.follower();
+    other.call(&format!("MSET large {} medium {}", "v".repeat(MIB), "v".repeat(200 << 10)));
+    let peaks = || Vec::from_iter(nodes.cluster.nodes.iter().map(|node| node.most_memory()));
+    let before = peaks();
+    // They ask for 60 GB.
+    let mut flood = Vec::from_iter((0..100).map(|_| nodes.follower()));
+    for (client, command) in flood.iter_mut().zip(["GETEX large", "GETEX medium"].into_iter().cycle()) {
+        client.send(&encode(command).repeat(1_000));
+    }
+    for id in 1..=300 {
+        assert_eq!(other.call("INCR id"), id);
+    }
+    let growth = Vec::from_iter(peaks().into_iter().zip(before).map(|(after, before)| (after - before) / MIB));
+    eprintln!("the nodes grew by {growth:?} MiB");
+    assert!(growth.iter().all(|growth| *growth < 200), "{growth:?} MiB");
+}
