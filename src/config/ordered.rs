@@ -7,7 +7,7 @@ use crate::types::key_name::DATABASES;
 
 const DATABASES_KEY: &str = "redis_ordered";
 const MAJORITY_KEY: &str = "redis_ordered_majority";
-const EXPECTED: &str = "all, none, or numbers of databases from 0 to 15, such as 0,2";
+const EXPECTED: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
 
 /// Returns `None` if no database is ordered.
 pub(super) fn take(

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -25,14 +26,19 @@ const FULL_BYTES: usize = 256 << 10;
 const PLACES: usize = 12;
 const PLACE_BYTES: usize = 4 << 20;
 
+/// After a bundle in doubt, no other leaves until a role report can tell whether the primary is gone. A proxy would accept
+/// each of them.
+const DOUBT_PAUSE: Duration = Duration::from_millis(500);
+
 struct Courier {
     node: NodeHandle,
     transport: Transport,
     places: Semaphore,
+    last_doubt: Mutex<Option<Instant>>,
 }
 
 pub(super) async fn keep_sending(mut errands: mpsc::Receiver<Errand>, transport: Transport, node: NodeHandle) {
-    let courier = Arc::new(Courier { node, transport, places: Semaphore::new(PLACES) });
+    let courier = Arc::new(Courier { node, transport, places: Semaphore::new(PLACES), last_doubt: Mutex::default() });
     let (mut shared, mut alone) = (JoinSet::new(), JoinSet::new());
     let mut last_sent = Instant::now();
     while let Some(first) = errands.recv().await {
@@ -72,12 +78,16 @@ impl Courier {
     }
 
     async fn call(&self, bundle: Bundle) -> Option<BundleAnswer> {
+        if self.last_doubt.lock().is_some_and(|at| at.elapsed() < DOUBT_PAUSE) {
+            return Some(BundleAnswer::Declined);
+        }
         let batches = bundle.batches.len();
         match self.transport.commands(bundle).await {
             Ok(answer) => Some(answer),
             Err(failure) if batches == 0 || has_not_arrived(&failure) => Some(BundleAnswer::Declined),
             Err(failure) => {
                 tracing::warn!(batches, "commands are in doubt, because the primary has not answered: {failure}");
+                *self.last_doubt.lock() = Some(Instant::now());
                 None
             }
         }

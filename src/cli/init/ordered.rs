@@ -34,6 +34,7 @@ impl OrderedArgs {
 }
 
 fn databases(text: &str) -> Result<String, String> {
+    let text = text.to_ascii_lowercase();
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
     let is_database = |part: &&str| (0..DATABASES).any(|number| number.to_string() == *part);
     match parts[..] {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{NodeHandle, SubmitError};
 use crate::causality::VersionVector;
@@ -29,9 +29,10 @@ use bundles::ErrandKind;
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long a node that stops takes at most to pass its role on, and then to finish its clients' writes.
-const RESIGN_PATIENCE: Duration = Duration::from_millis(1_500);
-const FINISH_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a node that stops takes at most to pass its role on, and in all, with its clients' last writes. The whole stop
+/// then stays under Docker's ten seconds.
+const RESIGN_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_PATIENCE: Duration = Duration::from_secs(4);
 /// How many errands wait for one peer. More clients wait for a place.
 const MAX_ERRANDS: usize = 1_024;
 
@@ -147,8 +148,9 @@ impl NodeHandle {
             return;
         }
         self.shared.ordering.has_resigned.store(true, Ordering::Relaxed);
+        let deadline = Instant::now() + STOP_PATIENCE;
         let _ = timeout(RESIGN_PATIENCE, self.until_replaced()).await;
-        std::mem::forget(timeout(FINISH_PATIENCE, self.shared.ordering.gate.write()).await);
+        std::mem::forget(timeout_at(deadline, self.shared.ordering.gate.write()).await);
     }
 
     /// Waits until no node follows this one, and the peers have its ops.

@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, Unfinished};
-use super::commands::{Access, CommandSpec};
+use super::commands::CommandSpec;
 use super::error::{CommandError, refusal};
 use super::executor::{Outcome, Submission};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
@@ -119,7 +119,7 @@ pub(super) async fn execute(
         batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
         batch.reply_bytes = reply_bytes;
         batch.trace = *trace;
-        let write = match open(server, steps, socket, closing.as_mut()).await? {
+        let write = match open(server, socket, closing.as_mut()).await? {
             Some(Ok(write)) => write,
             Some(Err(refusal)) => return Ok(refuse(forwarding, refusal.into())),
             None => return Ok(Outcome::Abandoned),
@@ -153,17 +153,14 @@ pub(super) async fn execute(
 /// Waits for a primary. Returns `None` if the connection ends first.
 async fn open<'a>(
     server: &'a ServerState,
-    steps: &[Step],
     socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
     closing: Pin<&mut impl Future<Output = ()>>,
 ) -> io::Result<Option<Result<OrderedWrite<'a>, OrderRefusal>>> {
-    // A worker that has timed out must take no job. A tool that has only closed its output still gets its `SET`.
-    let takes_values =
-        || steps.iter().any(|step| step.has(|spec| matches!(spec.access, Access::Update | Access::Script)));
+    // A client that has timed out must take no job and no lock, and may have sent its commands again.
     tokio::select! {
         biased;
         write = server.node.open_ordered_write() => Ok(Some(write)),
-        gone = socket.until(|socket| socket.has_ended && takes_values()) => gone.map(|()| None),
+        gone = socket.until(|socket| socket.has_ended) => gone.map(|()| None),
         () = closing => Ok(None),
     }
 }

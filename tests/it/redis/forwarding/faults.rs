@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{ALL, OrderedNodes};
-use crate::redis::client::{Client, assert_error, encode, is_error, strings};
+use crate::redis::client::{Client, assert_error, encode, is_error};
 use crate::support::until;
 
 /// Takes ids at both followers before, during and after a change. None may be lost, refused or given twice.
@@ -52,7 +52,7 @@ async fn drain_and_stop_leave_no_command_in_doubt() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
 async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
-    let nodes = OrderedNodes::start(&[ALL]).await;
+    let mut nodes = OrderedNodes::start(&[ALL]).await;
     let mut client = nodes.follower();
     client.call("RPUSH log first");
     nodes.cluster.nodes[nodes.primary].signal(Signal::STOP);
@@ -61,10 +61,27 @@ async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
     assert_eq!(nodes.batches(nodes.followers[0], "in-doubt").await, 1);
     nodes.follower().expect("RPUSH log second; LRANGE log 0 -1", json!([2, ["first", "second"]]));
     nodes.cluster.nodes[nodes.primary].signal(Signal::CONT);
+    // The old primary finds the command when it thaws, and must not run it after the client's later writes.
+    nodes.find_primary().await;
     nodes.cluster.until_converged().await;
-    let mut log = strings(&nodes.follower().call("LRANGE log 0 -1"));
-    log.sort();
-    assert!(log == ["first", "second"] || log == ["doubtful", "first", "second"], "{log:?}");
+    nodes.follower().expect("LRANGE log 0 -1", json!([["first", "second"]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_stops_still_takes_the_ops_that_its_clients_wait_for() {
+    let mut nodes = OrderedNodes::linked(&[ALL]).await;
+    let [stopping, other] = nodes.followers;
+    let (mut client, mut reader) = (nodes.follower(), nodes.client(nodes.primary));
+    nodes.cluster.links[&(nodes.primary, stopping)].cut();
+    nodes.cluster.links[&(other, stopping)].cut();
+    client.send(&encode("SET a 1"));
+    until(async || (reader.call("GET a") == "1").then_some(()), async || "the write has not run".into()).await;
+    let process = &nodes.cluster.nodes[stopping];
+    process.signal(Signal::TERM);
+    until(async || process.log().find("stopping"), async || process.log()).await;
+    nodes.cluster.heal();
+    assert_eq!(client.reply(), "+OK");
+    assert!(nodes.cluster.nodes[stopping].ended().await.success());
 }
 
 /// Returns the first reply that a command gets. It is sent again for as long as it is in doubt.
