@@ -1,14 +1,14 @@
 //! The writes of ordered databases on their way to the primary, and their replies. A *bundle* is one request between peers,
 //! with the batches of several clients. The primary keeps nothing between two requests.
 
-use minicbor::bytes::ByteVec;
+pub use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::role::Tenure;
 use super::{FormatError, dto};
 use crate::causality::{Dot, VersionVector};
 use crate::replica::TraceContext;
-use crate::types::KeyVersion;
+use crate::types::{Expiry, KeyVersion};
 
 const BUNDLE: &str = "bundle of commands";
 const ANSWER: &str = "answer to a bundle of commands";
@@ -40,7 +40,7 @@ pub struct ForwardedBatch {
     #[n(3)]
     pub rights: Option<ForwardedRights>,
     #[n(4)]
-    pub watched: Vec<(String, KeyVersion)>,
+    pub watched: Vec<WatchedKey>,
     /// The texts of scripts that the primary has asked for.
     #[n(5)]
     pub scripts: Vec<ByteVec>,
@@ -52,6 +52,9 @@ pub struct ForwardedBatch {
     pub is_alone: bool,
     #[n(8)]
     pub trace: Option<TraceContext>,
+    /// Whether the client has sent `SCRIPT DEBUG`.
+    #[n(9)]
+    pub wants_debugger: bool,
 }
 
 impl ForwardedBatch {
@@ -59,9 +62,28 @@ impl ForwardedBatch {
     pub fn size(&self) -> usize {
         const PART_BYTES: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
-        let watched = self.watched.iter().map(|(key, version)| key.len() + size_of_val(&version[..]));
+        let watched = self.watched.iter().map(|it| it.key.len() + size_of_val(&it.version[..]));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
         size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| PART_BYTES + bytes).sum::<usize>()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct WatchedKey {
+    #[n(0)]
+    pub key: String,
+    #[n(1)]
+    version: Vec<(Dot, Option<Expiry>)>,
+}
+
+impl WatchedKey {
+    pub fn new(key: &str, version: &KeyVersion) -> Self {
+        let version = version.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect();
+        Self { key: key.to_owned(), version }
+    }
+
+    pub fn version(&self) -> KeyVersion {
+        self.version.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect()
     }
 }
 
@@ -107,9 +129,6 @@ pub enum BundleAnswer {
     /// Nothing has run. A later attempt may succeed.
     #[n(1)]
     Declined,
-    /// Nothing has run, because no majority follows the primary.
-    #[n(2)]
-    NoMajority,
 }
 
 /// In all but the first two, nothing of the batch has run.
@@ -127,6 +146,14 @@ pub enum BatchOutcome {
     /// With the SHA-1 of each, in hexadecimal digits.
     #[n(4)]
     NeedsScripts(#[n(0)] Vec<ByteVec>),
+    #[n(5)]
+    NoMajority,
+}
+
+impl BatchOutcome {
+    pub fn has_replies(&self) -> bool {
+        matches!(self, Self::Ran(replies) if replies.finished > 0)
+    }
 }
 
 /// The replies to the first steps of a batch. The other steps have not run.
