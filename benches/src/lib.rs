@@ -11,6 +11,7 @@ pub mod client;
 pub mod comparison;
 pub mod container;
 pub mod core;
+pub mod delay;
 pub mod instructions;
 pub mod load;
 pub mod network;

@@ -165,3 +165,33 @@ def double_pops(cluster: Cluster) -> list[int]:
     """Returns how many double pops each node has counted since its start."""
     pages = "".join(get(f"{url}/metrics").text for url in cluster.urls)
     return [int(count) for count in re.findall(r"^causeway_double_pops_total (\d+)$", pages, re.MULTILINE)]
+
+
+def metric(node: Node, series: str) -> int:
+    (line,) = (line for line in get(f"{node.url}/metrics").text.splitlines() if line.startswith(f"{series} "))
+    return int(line.split()[-1])
+
+
+def scaled(size: int) -> int:
+    return size * int(os.environ.get("CAUSEWAY_TEST_PERCENT", "100")) // 100
+
+
+@contextmanager
+def ordered_cluster(directory: Path, **settings: str) -> Iterator[Cluster]:
+    """Runs three nodes whose databases are all ordered, with 10 ms each way between them."""
+    cluster = Cluster(directory, linked=True, CAUSEWAY_REDIS_ORDERED="all", **settings)
+    for link in cluster.links.values():
+        link.delay_seconds = 0.01
+    with cluster:
+        sole_primary(cluster)
+        yield cluster
+
+
+def sole_primary(cluster: Cluster) -> int:
+    """Waits until exactly one node acts as the primary, and returns its id. This needs no Sentinel."""
+
+    def found() -> int | None:
+        roles = [metric(node, "causeway_primary") for node in cluster.nodes]
+        return roles.index(1) if sum(roles) == 1 else None
+
+    return until(found)

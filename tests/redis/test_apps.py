@@ -4,12 +4,13 @@ import ast
 import json
 import os
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from nodes import Cluster
-from support import TIMEOUT_SECONDS, apps_python, needing, output_of, running
+from support import TIMEOUT_SECONDS, apps_python, metric, needing, output_of, running, sole_primary
 
 DRIVERS = {
     Path(path).stem.removeprefix("app_"): Path(path) for path in os.environ["CAUSEWAY_TEST_DRIVERS"].splitlines()
@@ -49,10 +50,28 @@ def check(scenario: str, port: int) -> None:
     assert (process.returncode, output.split()) == (0, ["ok", name]), output
 
 
-@pytest.mark.parametrize("scenario", [each for each in all_scenarios() if each not in MISSING_COMMANDS])
+SUPPORTED = [each for each in all_scenarios() if each not in MISSING_COMMANDS]
+
+
+@pytest.mark.parametrize("scenario", SUPPORTED)
 def test_scenario_passes(cluster: Cluster, scenario: str) -> None:
     check(scenario, cluster.nodes[0].redis_port)
     cluster.until_equal()
+
+
+@pytest.fixture(scope="module")
+def ordered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Has no delay, because some drivers send 10,000 commands one by one within their time limit."""
+    with Cluster(tmp_path_factory.mktemp("ordered"), CAUSEWAY_REDIS_ORDERED="all") as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("scenario", SUPPORTED)
+def test_scenario_passes_at_an_ordered_follower(ordered: Cluster, scenario: str) -> None:
+    follower = ordered.nodes[sole_primary(ordered) - 1]
+    check(scenario, follower.redis_port)
+    assert metric(follower, 'causeway_redis_ordered_batches_total{outcome="primary"}') == 0
+    ordered.until_equal()
 
 
 @pytest.mark.parametrize("scenario", MISSING_COMMANDS)

@@ -109,5 +109,5 @@ check_python() ( # check_python DIRECTORY [TESTS...]: checks style and types, an
   ruff check
   ruff format --check
   mypy
-  timeout --verbose 1800 pytest --durations 5 "${@:2}"
+  timeout --verbose 3600 pytest --durations 5 "${@:2}"
 )

@@ -49,9 +49,8 @@ need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries and prog
   PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
 }
 
-need_laravel() { # need_laravel DRIVER: installs Laravel, and adds its driver to those of need_redis_apps
+need_laravel() { # need_laravel DRIVER: adds Laravel's driver to those of need_redis_apps
   [ -f "$1" ] || { leave_out "Laravel, whose driver is not at $1" && return; }
-  need_packages php-cli php-redis php-laravel-framework
   CAUSEWAY_TEST_DRIVERS+=$'\n'$(readlink -f "$1")
 }
 

@@ -131,7 +131,7 @@ step_redis() {
   if [ -d "$kits/apps" ]; then
     need_package node nodejs
     need_package javac default-jdk-headless
-    need_packages git php-cli php-redis php-predis ruby-railties ruby-redis-actionpack ruby-webrick
+    need_packages git php-cli php-redis php-predis php-laravel-framework ruby-railties ruby-redis-actionpack ruby-sidekiq ruby-webrick
     need_redis_server
     need_image "$binary"
     need_compose_project

@@ -13,6 +13,8 @@ pub enum Protocol {
     /// HTTP/1.1. Bodies have a `Content-Length`, or are chunked if they are small.
     Http,
     Resp,
+    /// Each request has so many commands. Their replies count as one answer.
+    RespPipeline(usize),
 }
 
 /// The parts of an answer that matter here.
@@ -110,6 +112,7 @@ fn head(protocol: Protocol, bytes: &[u8]) -> io::Result<Option<Answer>> {
     match protocol {
         Protocol::Http => http_head(bytes),
         Protocol::Resp => resp_head(bytes),
+        Protocol::RespPipeline(replies) => resp_items(bytes, 0, replies),
     }
 }
 
@@ -135,19 +138,20 @@ fn resp_head(bytes: &[u8]) -> io::Result<Option<Answer>> {
     let answer = |status, body, tail| Ok(Some(Answer { status, body, head: end + 1, tail }));
     match line {
         [b'+' | b':', ..] => answer(200, 0, 0),
-        [b'*', count @ ..] => {
-            // A whole array counts as the head.
-            let mut head = end + 1;
-            for _ in 0..number(count).ok_or(ErrorKind::InvalidData)? {
-                let Some(item) = resp_head(bytes.get(head..).unwrap_or_default())? else { return Ok(None) };
-                head += item.head + item.body + item.tail;
-            }
-            Ok((head <= bytes.len()).then_some(Answer { status: 200, body: 0, head, tail: 0 }))
-        }
+        [b'*', count @ ..] => resp_items(bytes, end + 1, number(count).ok_or(ErrorKind::InvalidData)?),
         b"$-1" => answer(404, 0, 0),
         [b'$', length @ ..] => answer(200, number(length).ok_or(ErrorKind::InvalidData)?, 2),
         _ => Err(io::Error::other(String::from_utf8_lossy(line).into_owned())),
     }
+}
+
+/// Parses `count` replies that follow the first `head` bytes. All of them count as the head.
+fn resp_items(bytes: &[u8], mut head: usize, count: usize) -> io::Result<Option<Answer>> {
+    for _ in 0..count {
+        let Some(item) = resp_head(bytes.get(head..).unwrap_or_default())? else { return Ok(None) };
+        head += item.bytes();
+    }
+    Ok((head <= bytes.len()).then_some(Answer { status: 200, body: 0, head, tail: 0 }))
 }
 
 fn number(digits: &[u8]) -> Option<usize> {

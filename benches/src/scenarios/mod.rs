@@ -9,6 +9,7 @@ mod copy;
 mod expiry;
 mod failover;
 mod fan_out;
+mod forwarding;
 mod keys;
 mod latency;
 mod messages;
@@ -69,6 +70,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "failover",
         about: "a killed server and a partition, beside Valkey with Sentinel",
         run: failover::run_all,
+    },
+    Scenario {
+        name: "forwarding",
+        about: "ordered databases: 20 ms apart beside Valkey, and beside local ones",
+        run: forwarding::run_all,
     },
     Scenario { name: "copy", about: "a million keys from Valkey to a node, and back", run: copy::run_all },
     Scenario { name: "fan-out", about: "what an op costs with 3 to 50 nodes, and idle nodes", run: fan_out::run_all },

@@ -6,6 +6,7 @@ pub mod credentials;
 pub mod etcd;
 pub mod redis;
 pub mod reference;
+pub mod sites;
 
 use std::path::PathBuf;
 

@@ -94,7 +94,7 @@ pub fn read(shape: Shape, choice: Keys) -> Request {
     Request { right, ..request(&format!("GET {}", shape.key()), choice) }
 }
 
-fn write_command(shape: Shape, keys: usize) -> String {
+pub fn write_command(shape: Shape, keys: usize) -> String {
     let name = if keys == 1 { "SET" } else { "MSET" };
     format!("{name}{}", format!(" {} {}", shape.key(), shape.value()).repeat(keys))
 }

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -71,6 +71,7 @@ class Relay:
 
     `lose_answers` carries what is asked and not what is answered, and breaks the connection instead.
     `requests` is all that was asked. With `tls`, it is what clients speak to it.
+    `delay_seconds` delays the bytes of new connections, each way.
     """
 
     _loop: asyncio.AbstractEventLoop | None = None
@@ -78,6 +79,7 @@ class Relay:
     def __init__(self, target: int, tls: ssl.SSLContext | None = None) -> None:
         self.requests = bytearray()
         self.lose_answers = False
+        self.delay_seconds = 0.0
         self._target = target
         self._tls = tls
         self._writers: set[asyncio.StreamWriter] = set()
@@ -147,10 +149,23 @@ class Relay:
         self._writers |= {near_writer, far_writer}
         try:
             await asyncio.gather(
-                self._carry(near_reader, far_writer, asks=True), self._carry(far_reader, near_writer, asks=False)
+                self._delay(near_reader, far_writer, asks=True), self._delay(far_reader, near_writer, asks=False)
             )
         finally:
             self._writers -= {near_writer, far_writer}
+
+    async def _delay(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, *, asks: bool) -> None:
+        if not self.delay_seconds:
+            await self._carry(source, target, asks=asks)
+            return
+        loop = asyncio.get_running_loop()
+        delayed = asyncio.StreamReader()
+        carrying = loop.create_task(self._carry(delayed, target, asks=asks))
+        with suppress(OSError):
+            while data := await source.read(1 << 16):
+                loop.call_later(self.delay_seconds, delayed.feed_data, data)
+        loop.call_later(self.delay_seconds, delayed.feed_eof)
+        await carrying
 
     async def _carry(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, *, asks: bool) -> None:
         try:

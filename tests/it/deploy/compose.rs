@@ -10,6 +10,7 @@ mod disks;
 mod down;
 mod histories;
 mod offline;
+mod ordered;
 mod partitions;
 mod readme;
 mod sites;

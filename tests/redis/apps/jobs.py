@@ -1,7 +1,8 @@
-"""Celery's tasks, and a Flask site that sends them."""
+"""Celery's tasks, and a Flask site that sends them. As a program, this file sends a task for each argument."""
 
 import fcntl
 import os
+import sys
 
 from celery import Celery
 from flask import Flask, request
@@ -34,3 +35,7 @@ def call() -> str:
 site = Flask(__name__)
 site.add_url_rule("/send", view_func=send)
 site.add_url_rule("/call", view_func=call)
+
+if __name__ == "__main__":
+    for argument in sys.argv[1:]:
+        task.apply_async([argument], ignore_result=True)

@@ -53,6 +53,13 @@ impl Cluster {
         Self::start(alone, &[SHORT_LOGS])
     }
 
+    /// Like `fresh`, and all databases are ordered.
+    pub(super) fn with_ordered_databases() -> Self {
+        let alone = alone();
+        forget_volumes();
+        Self::start(alone, &[("CAUSEWAY_REDIS_ORDERED", "all")])
+    }
+
     /// Kills and removes a node's container, and its volume if `with_volume`.
     pub(super) fn remove(&self, node: usize, with_volume: bool) {
         let volume = volume_at(NODES[node], "/data");

@@ -1,0 +1,239 @@
+"""Ids and locks of an ordered database, while one node after the other is drained, restarted, killed or cut off."""
+
+import os
+import socket
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from random import Random, randrange
+from threading import Event
+from typing import TextIO
+
+import pytest
+
+from nodes import LOOK_SECONDS, PATIENCE_SECONDS, Cluster, Node, until
+from support import ask, ask_port, metric, ordered_cluster, scaled, sole_primary
+
+FAULTS = scaled(100)
+CLIENTS_PER_NODE = 3
+IDS_PER_STEP = 3
+# No lock expires during the test, and no client releases one.
+LOCK_MS = 24 * 3600 * 1000
+CONCURRENT_WRITES = "causeway_ordered_concurrent_writes_total"
+
+
+def connect(node: Node) -> socket.socket:
+    return socket.create_connection(("127.0.0.1", node.redis_port), PATIENCE_SECONDS)
+
+
+class Client:
+    """Takes ids and locks at one node. A library would hide lost connections, and send commands again."""
+
+    def __init__(self, node: Node, locks: list[int]) -> None:
+        self.node = node
+        # The locks that any client got.
+        self.locks = locks
+        self.ids: list[int] = []
+        # The codes of refusals, and `closed` for each lost or refused connection.
+        self.failures: list[str] = []
+        self.ids_in_doubt = 0
+        self.longest_pause = 0.0
+        self.last_success = time.monotonic()
+
+    def run(self, stop: Event) -> None:
+        while not stop.wait(LOOK_SECONDS):
+            try:
+                with connect(self.node) as connection, connection.makefile("rw") as stream:
+                    while not stop.is_set():
+                        self.take_id(stream)
+                        self.take_locks(stream)
+            except ConnectionError:
+                self.failures.append("closed")
+
+    def take_id(self, stream: TextIO) -> None:
+        self.ids_in_doubt += 1
+        reply = self.call(stream, "INCR id")
+        self.ids_in_doubt -= 1
+        if reply.startswith(":"):
+            self.ids.append(int(reply[1:]))
+
+    def take_locks(self, stream: TextIO) -> None:
+        """Tries the newest lock, which a new primary is most likely to lack. Then races for the next free one."""
+        newest = max(self.locks[-100:], default=0)
+        # A command in doubt can take a lock, so the next one may be held, too.
+        for lock in newest, newest + 1, newest + 1 + len(self.ids) % 20:
+            if self.call(stream, f"SET lock:{lock} held NX PX {LOCK_MS}") == "+OK":
+                self.locks.append(lock)
+
+    def call(self, stream: TextIO, command: str) -> str:
+        print(command, file=stream, flush=True)
+        reply = stream.readline()
+        if not reply.endswith("\n"):
+            raise ConnectionResetError
+        if reply.startswith("-"):
+            self.failures.append(reply[1:].split()[0])
+            time.sleep(LOOK_SECONDS)
+        else:
+            self.longest_pause = max(self.longest_pause, time.monotonic() - self.last_success)
+            self.last_success = time.monotonic()
+        return reply.strip()
+
+
+class Load:
+    """Clients at all nodes. The stack ends them."""
+
+    def __init__(self, stack: ExitStack, cluster: Cluster) -> None:
+        self.locks: list[int] = []
+        self.clients = [Client(node, self.locks) for node in cluster.nodes * CLIENTS_PER_NODE]
+        pool = stack.enter_context(ThreadPoolExecutor(len(self.clients)))
+        stop = Event()
+        threads = [pool.submit(client.run, stop) for client in self.clients]
+        for thread in threads:
+            stack.callback(thread.result)
+        stack.callback(stop.set)
+
+    def ids(self) -> list[int]:
+        return [number for client in self.clients for number in client.ids]
+
+    def until_served(self, clients: list[Client]) -> None:
+        """Waits until each of these clients has more ids, and any client has another lock."""
+        goals = {client: len(client.ids) + IDS_PER_STEP for client in clients}
+        locks = len(self.locks)
+
+        def stalled() -> list[tuple[str, Counter[str]]]:
+            return [(each.node.data.name, Counter(each.failures)) for each in clients if len(each.ids) < goals[each]]
+
+        with suppress(TimeoutError):
+            until(lambda: not stalled() or None)
+        assert not stalled()
+        until(lambda: len(self.locks) > locks or None)
+
+    def check(self) -> None:
+        ids, locks = repeated(self.ids()), repeated(self.locks.copy())
+        assert not ids and not locks, f"given twice: the ids {ids}, and the locks {locks}"
+
+
+def repeated(numbers: list[int]) -> list[int]:
+    return [number for number, count in Counter(numbers).items() if count > 1]
+
+
+def until_whole(cluster: Cluster, load: Load) -> None:
+    """Waits until all nodes reach each other, have one primary, and serve their clients.
+
+    It asks no Sentinel: after such a question, a former primary closes the connections of all its clients.
+    """
+
+    def reaches_peers(node: Node) -> bool:
+        return all(peer["heard"] and not peer["away_since"] for peer in node.status()["peers"])
+
+    until(lambda: all(map(reaches_peers, cluster.nodes)) or None)
+    sole_primary(cluster)
+    load.until_served(load.clients)
+
+
+@contextmanager
+def suffering(cluster: Cluster, victim: int, fault: str) -> Iterator[None]:
+    node = cluster.nodes[victim]
+    if fault == "drain":
+        node.drain(True)
+        until(lambda: sole_primary(cluster) != victim or None)
+        yield
+        node.drain(False)
+    elif fault == "restart":
+        node.stop()
+        yield
+        node.start()
+    elif fault == "kill":
+        crash(cluster, victim)
+        yield
+        node.start()
+    else:
+        with cluster.without(victim):
+            until(lambda: ask_port(node.redis_port, "DEL", "nothing").startswith("NOREPLICAS") or None)
+            yield
+
+
+def crash(cluster: Cluster, victim: int) -> None:
+    """Kills a node, and drops the bytes that are on their way from and to it."""
+    with cluster.without(victim):
+        cluster.nodes[victim].kill()
+        for pair, link in cluster.links.items():
+            if victim in pair:
+                link.break_connections()
+
+
+def play(cluster: Cluster, load: Load, fault: str, random: Random) -> set[str]:
+    """Plays one fault, mostly at the primary. Returns the failures that the clients of the other nodes saw."""
+    primary = sole_primary(cluster)
+    victim = random.choice([primary] * 5 + [0, 1, 2])
+    # A node that returns at once may still be the primary for its peers.
+    is_brief = random.random() < 0.25
+    print(f"{'brief ' * is_brief}{fault} of node {victim}, primary {primary}:", end=" ")
+    others = [client for client in load.clients if client.node is not cluster.nodes[victim]]
+    for client in load.clients:
+        client.failures.clear()
+        client.longest_pause = 0
+    with suffering(cluster, victim, fault):
+        if not is_brief:
+            load.until_served(others)
+    until_whole(cluster, load)
+    failures = Counter(failure for client in others for failure in client.failures)
+    print(f"the others paused {max(client.longest_pause for client in others):.1f} s, and saw {dict(failures)}")
+    return set(failures)
+
+
+@pytest.mark.parametrize("majority", [False, True], ids=["default", "majority"])
+def test_no_id_or_lock_is_given_twice(tmp_path: Path, majority: bool) -> None:
+    seed = int(os.environ.get("CAUSEWAY_TEST_SEED", randrange(1 << 32)))
+    print(f"CAUSEWAY_TEST_SEED={seed}")
+    random = Random(seed)
+    # The failures that each fault may cause at the other nodes.
+    allowed = {"drain": set(), "restart": set(), "kill": {"closed"}}
+    if majority:
+        allowed |= dict.fromkeys(["kill", "cut"], {"closed", "NOREPLICAS"})
+    faults = (list(allowed) * FAULTS)[:FAULTS]
+    random.shuffle(faults)
+    with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ORDERED_MAJORITY=str(int(majority))) as cluster:
+        with ExitStack() as stack:
+            load = Load(stack, cluster)
+            until_whole(cluster, load)
+            for fault in faults:
+                failures = play(cluster, load, fault, random)
+                load.check()
+                assert failures <= allowed[fault], fault
+        load.check()
+        cluster.until_equal()
+        ids = load.ids()
+        in_doubt = sum(client.ids_in_doubt for client in load.clients)
+        (count,) = {int(ask(node, "GET", "id")) for node in cluster.nodes}
+        print(f"{len(ids)} ids, {len(load.locks)} locks; {count - len(ids)} of {in_doubt} INCR in doubt have run")
+        assert max(ids) <= count <= len(ids) + in_doubt
+
+
+def test_late_write_in_doubt_is_reported(tmp_path: Path) -> None:
+    with ordered_cluster(tmp_path) as cluster:
+        victim = sole_primary(cluster)
+        others = cluster.nodes.copy()
+        old = others.pop(victim)
+        assert [ask(node, "INCR", "invoice") for node in cluster.nodes] == ["1", "2", "3"]
+        cluster.until_equal()
+        with cluster.without(victim), connect(old) as connection:
+            connection.sendall(b"INCR invoice\r\n")
+            until(lambda: ask_port(old.redis_port, "GET", "invoice") == "4" or None)
+            old.kill()
+            until(lambda: any(metric(node, "causeway_primary") for node in others) or None)
+            assert [ask_port(node.redis_port, "INCR", "invoice") for node in others] == ["4", "5"]
+            assert [metric(node, CONCURRENT_WRITES) for node in others] == [0, 0]
+        old.start()
+        cluster.until_equal()
+        assert [ask_port(node.redis_port, "GET", "invoice") for node in cluster.nodes] == ["6"] * 3
+        until(lambda: [metric(node, CONCURRENT_WRITES) for node in others] == [1, 1] or None)
+
+        def logs_the_key(node: Node) -> bool:
+            lines = node.data.with_suffix(".log").read_text().splitlines()
+            return any("two primaries have written" in line and "invoice" in line for line in lines)
+
+        until(lambda: all(map(logs_the_key, others)) or None)
