@@ -453,5 +453,56 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Consumers at a and at another node got the same jobs"
+              description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
               runbook: docs/operating/alerts.md#causewaydoublepops
       - {alertname: CausewayDoublePops, eval_time: 25m}
+
+  - name: two primaries in a partition, but not in a handover or in two clusters
+    interval: 1m
+    input_series:
+      - {series: 'causeway_build_info{instance="a",cluster="shop"}', values: '1x20'}
+      - {series: 'causeway_build_info{instance="b",cluster="shop"}', values: '1x20'}
+      - {series: 'causeway_build_info{instance="c",cluster="blog"}', values: '1x20'}
+      - {series: 'causeway_primary{instance="a"}', values: '1 1 1 0 0 1x5 0x9'}
+      - {series: 'causeway_primary{instance="b"}', values: '0 0 1x18'}
+      - {series: 'causeway_primary{instance="c"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: CausewayTwoPrimaries, eval_time: 2m}
+      - alertname: CausewayTwoPrimaries
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: shop}
+            exp_annotations:
+              summary: "The cluster shop has 2 primaries"
+              runbook: docs/operating/alerts.md#causewaytwoprimaries
+      - {alertname: CausewayTwoPrimaries, eval_time: 12m}
+
+  - name: one late write of an old primary
+    interval: 1m
+    input_series:
+      - {series: 'causeway_ordered_concurrent_writes_total{instance="a"}', values: '0x5 1x30'}
+    alert_rule_test:
+      - {alertname: CausewayConcurrentOrderedWrites, eval_time: 5m}
+      - alertname: CausewayConcurrentOrderedWrites
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "Two primaries have written; the log of a names the keys"
+              runbook: docs/operating/alerts.md#causewayconcurrentorderedwrites
+      - {alertname: CausewayConcurrentOrderedWrites, eval_time: 25m}
+
+  - name: settings that differ for longer than a rollout
+    interval: 1m
+    input_series:
+      - {series: 'causeway_ordered_differing_peers{instance="a"}', values: '1x15 0x5'}
+    alert_rule_test:
+      - {alertname: CausewayOrderedSettingsDiffer, eval_time: 9m}
+      - alertname: CausewayOrderedSettingsDiffer
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a and a peer have different settings for ordered databases"
+              runbook: docs/operating/alerts.md#causewayorderedsettingsdiffer
+      - {alertname: CausewayOrderedSettingsDiffer, eval_time: 17m}

@@ -57,6 +57,7 @@ const ASSETS: &[Asset] = assets! {
     "/console/latency.js" is "latency.js" as JAVASCRIPT,
     "/console/live.js" is "live.js" as JAVASCRIPT,
     "/console/main.js" is "main.js" as JAVASCRIPT,
+    "/console/ordering.js" is "ordering.js" as JAVASCRIPT,
     "/console/overview.js" is "overview.js" as JAVASCRIPT,
     "/console/receipt.js" is "receipt.js" as JAVASCRIPT,
     "/console/story.js" is "story.js" as JAVASCRIPT,

@@ -127,6 +127,9 @@ impl Inspector {
             duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
             members: Some(self.members_report(view)),
             damage: (keys || log).then_some(DamageReport { keys, log }),
+            primary: self.node.role_report().primary,
+            ordered: self.node.ordered_settings(),
+            two_primaries: view.two_primaries.as_ref().map(Into::into),
         })
     }
 

@@ -24,6 +24,7 @@ mod history;
 mod inbox;
 mod inspector;
 mod key_counts;
+mod key_warnings;
 mod keyspace_events;
 mod messages;
 mod observer;

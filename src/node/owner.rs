@@ -12,6 +12,7 @@ use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
+use super::key_warnings::KeyWarnings;
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::SinkSlot;
 use super::observer::Observer;
@@ -63,8 +64,7 @@ pub(super) struct InProgress {
     held_back: VecDeque<Command>,
     /// The known damage of the store at the last check.
     damage: Damage,
-    /// How many keys have had a double pop.
-    double_pop_keys: u64,
+    warnings: KeyWarnings,
     next_request: u64,
     writes: BTreeMap<RequestId, AdmittedRequest<WriteReply>>,
     pushes: BTreeMap<RequestId, AdmittedRequest<Result<PushAnswer, Rejection>>>,
@@ -382,7 +382,7 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
-            Effect::DoublePop { key } => self.warn_of_double_pop(&key),
+            Effect::DoublePop { key } => self.waiting.warnings.double_pop(&key),
             Effect::ResetsLeftOut { key } => tracing::warn!(
                 key = &*key,
                 "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
@@ -390,19 +390,10 @@ impl Owner {
         }
     }
 
-    fn warn_of_double_pop(&mut self, key: &str) {
-        /// A program with a queue for each user must not flood the log.
-        const MAX_WARNINGS: u64 = 100;
-        self.waiting.double_pop_keys += 1;
-        if self.waiting.double_pop_keys <= MAX_WARNINGS {
-            tracing::warn!(
-                key,
-                "consumers at this node and at a peer got the same element: connect all consumers of a queue to one node"
-            );
+    fn visible(&mut self, visible: &Visible) {
+        if let Some(other) = visible.concurrent_with {
+            self.waiting.warnings.concurrent_ordered_write(&visible.op, other);
         }
-    }
-
-    fn visible(&self, visible: &Visible) {
         self.events.deliver(visible.op.dot);
         if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
             sink.deliver(messages);

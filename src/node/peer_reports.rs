@@ -13,6 +13,7 @@ use super::handle::NodeHandle;
 use super::inspector::Inspector;
 use crate::causality::Dot;
 use crate::format::report::{NodeReport, ReportRequest};
+use crate::format::role::OrderedSettings;
 use crate::replica::LinkId;
 use crate::storage::StorageError;
 
@@ -143,7 +144,8 @@ impl Inspector {
             self.node.shared.peers.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
             let content = timeout(wait, answer).await.ok()?.ok()?;
             let report = PeerReport { content: Arc::new(content), at: Instant::now() };
-            self.node.shared.peers.slots()[index].report = Some(report.clone());
+            let before = self.node.shared.peers.slots()[index].report.replace(report.clone());
+            self.log_ordered_settings(before, &report.content);
             Some(report)
         });
         let answers = join_all(asked).await;
@@ -151,10 +153,43 @@ impl Inspector {
         answers.into_iter().zip(self.last_reports()).map(|(answer, last)| answer.or(last)).collect()
     }
 
+    /// Logs when the settings of a peer's ordered databases begin or cease to differ from this node's.
+    fn log_ordered_settings(&self, before: Option<PeerReport>, report: &NodeReport) {
+        let own = self.node.ordered_settings();
+        if report.ordered == before.map_or(own, |before| before.content.ordered) {
+            return;
+        }
+        if report.ordered == own {
+            tracing::info!("node {} has the same settings for ordered databases as this node", report.node);
+        } else {
+            tracing::warn!(
+                "the settings for ordered databases differ: node {} has {}, and this node has {}. Give all nodes the same",
+                report.node,
+                as_variables(report.ordered.unwrap_or_default()),
+                as_variables(own.unwrap_or_default()),
+            );
+        }
+    }
+
+    /// Returns the peers whose last report has other settings for ordered databases than this node.
+    pub fn differently_ordered_peers(&self) -> Vec<u32> {
+        let reports = self.last_reports().into_iter().flatten().map(|report| report.content);
+        reports.filter(|report| report.ordered != self.node.ordered_settings()).map(|report| report.node).collect()
+    }
+
     /// The last report of each peer, in the configured order.
     pub fn last_reports(&self) -> Vec<Option<PeerReport>> {
         self.node.shared.peers.slots().iter().map(|slot| slot.report.clone()).collect()
     }
+}
+
+fn as_variables(settings: OrderedSettings) -> String {
+    let databases = match settings.databases {
+        0 => "none".to_owned(),
+        u16::MAX => "all".to_owned(),
+        _ => settings.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(","),
+    };
+    format!("CAUSEWAY_REDIS_ORDERED={databases} CAUSEWAY_REDIS_ORDERED_MAJORITY={}", u8::from(settings.needs_majority))
 }
 
 impl NodeHandle {

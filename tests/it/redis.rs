@@ -37,6 +37,7 @@ mod sizes;
 mod small_collections;
 mod stalls;
 mod telemetry;
+pub(crate) mod two_primaries;
 
 use std::path::Path;
 

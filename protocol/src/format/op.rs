@@ -55,6 +55,9 @@ struct OpDto<'a> {
     request: Option<(Wide, Vec<Wide>)>,
     #[b(8)]
     publication: Option<(Option<u64>, List<'a, Message>)>,
+    #[n(9)]
+    #[cbor(skip_if = "std::ops::Not::not")]
+    is_ordered: bool,
 }
 
 #[derive(Decode)]
@@ -191,6 +194,7 @@ impl<'a> From<&'a Op> for OpDto<'a> {
                 .publication
                 .as_deref()
                 .map(|Publication { at, messages }| (at.map(|at| at.0), List::Borrowed(messages))),
+            is_ordered: op.is_ordered,
         }
     }
 }
@@ -212,6 +216,7 @@ impl From<OpDto<'_>> for Op {
             publication: dto
                 .publication
                 .map(|(at, messages)| Box::new(Publication { at: at.map(WallMs), messages: messages.into_vec() })),
+            is_ordered: dto.is_ordered,
         }
     }
 }
@@ -228,7 +233,8 @@ pub fn encode(op: &Op) -> Vec<u8> {
 /// Returns for each entry where its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary value
 /// ends with the value's own bytes.
 pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
-    let through_entries = OpDto { trace: None, idempotency_key: None, request: None, publication: None, ..op.into() };
+    let through_entries =
+        OpDto { trace: None, idempotency_key: None, request: None, publication: None, is_ordered: false, ..op.into() };
     let mut next =
         size_of_val(&VERSION) + dto::length(through_entries) - op.entries.iter().map(dto::length).sum::<usize>();
     op.entries.iter().map(move |entry| {

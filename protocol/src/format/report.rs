@@ -3,8 +3,10 @@
 
 use minicbor::{Decode, Encode};
 
+use super::role::OrderedSettings;
 use super::{FormatError, dto};
 use crate::causality::Dot;
+use crate::replica::TwoPrimaries;
 
 const REQUEST: &str = "report request";
 const REPORT: &str = "node report";
@@ -89,6 +91,42 @@ pub struct NodeReport {
     /// `None` if the node knows of no damage, or has an older version.
     #[n(18)]
     pub damage: Option<DamageReport>,
+    /// The node that it names as the primary.
+    #[n(19)]
+    pub primary: Option<u32>,
+    /// `None` if it has no ordered databases.
+    #[n(20)]
+    pub ordered: Option<OrderedSettings>,
+    #[n(21)]
+    pub two_primaries: Option<TwoPrimariesReport>,
+}
+
+/// The encoding of [`TwoPrimaries`].
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct TwoPrimariesReport {
+    #[n(0)]
+    pub writes: u64,
+    #[n(1)]
+    pub nodes: Vec<u32>,
+    #[n(2)]
+    pub first_written_ms: u64,
+    #[n(3)]
+    pub last_written_ms: u64,
+    #[n(4)]
+    pub noticed_ms: u64,
+}
+
+impl From<&TwoPrimaries> for TwoPrimariesReport {
+    fn from(counted: &TwoPrimaries) -> Self {
+        Self {
+            writes: counted.writes,
+            nodes: counted.nodes.iter().map(|node| node.0).collect(),
+            first_written_ms: counted.first_written.0,
+            last_written_ms: counted.last_written.0,
+            noticed_ms: counted.noticed.0,
+        }
+    }
 }
 
 /// Where a node has records that it can't read.

@@ -108,6 +108,11 @@ impl OrderedSettings {
     pub fn has(self, database: usize) -> bool {
         self.databases >> database & 1 == 1
     }
+
+    /// Returns the numbers of the ordered databases.
+    pub fn numbers(self) -> impl Iterator<Item = u32> {
+        (0..u16::BITS).filter(move |number| self.has(*number as usize))
+    }
 }
 
 /// The time for which one claim to the role lasts. Terms alone can repeat, because no node stores them.

@@ -143,6 +143,7 @@ mod tests {
             idempotency_key: None,
             request: None,
             publication: None,
+            is_ordered: false,
         };
         ReceivedOp { op: Arc::new(op), from: NodeId(0), at: Now { mono: MonoMs(0), wall: WallMs(0) } }
     }

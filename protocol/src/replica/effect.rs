@@ -9,6 +9,7 @@ use super::idempotency::KeyedOps;
 use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
+use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
     Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, NameRange, Number, RemovalMask,
@@ -146,12 +147,14 @@ pub struct Write {
     pub once: Option<IdempotentRequest>,
     /// Empty if `once` is set.
     pub messages: Vec<Message>,
+    /// Whether this node makes it as the primary of an ordered database. False if `once` is set.
+    pub is_ordered: bool,
 }
 
 impl Write {
     /// Returns a write that replaces all siblings of its keys.
     pub fn new(entries: Vec<(Key, Change)>) -> Self {
-        Self { entries, replaces: Replaces::Held, trace: None, once: None, messages: Vec::new() }
+        Self { entries, replaces: Replaces::Held, trace: None, once: None, messages: Vec::new(), is_ordered: false }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -462,6 +465,8 @@ pub struct Visible {
     pub received: WallMs,
     /// Whether the op has messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
     pub is_late: bool,
+    /// For an ordered op, an earlier one that its writer lacked: [two primaries](super::two_primaries) have written.
+    pub concurrent_with: Option<Dot>,
 }
 
 impl Visible {
@@ -533,6 +538,8 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
+    /// `None` if this node has not noticed [two primaries](super::two_primaries) since the start.
+    pub two_primaries: Option<TwoPrimaries>,
 }
 
 impl View {

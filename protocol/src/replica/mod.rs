@@ -106,6 +106,7 @@ mod staging;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod two_primaries;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -126,6 +127,7 @@ pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
 pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
+pub use two_primaries::TwoPrimaries;
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
@@ -144,6 +146,7 @@ use overlay::Overlay;
 use receive::PendingAnswer;
 use removal::PeerHorizon;
 use staging::Staged;
+use two_primaries::OrderedOps;
 
 /// How many milliseconds after [`Replica::due`] an [`Input::Tick`] may come. This lets one tick serve everything that
 /// is due at about the same time.
@@ -281,6 +284,7 @@ pub struct Replica {
     expired_keys: u64,
     late_messages: u64,
     pops: DoublePops,
+    ordered_ops: OrderedOps,
 }
 
 impl Replica {
@@ -327,6 +331,7 @@ impl Replica {
             expired_keys: 0,
             late_messages: 0,
             pops: DoublePops::default(),
+            ordered_ops: OrderedOps::default(),
             options,
         }
     }
@@ -426,6 +431,7 @@ impl Replica {
             expired_keys: self.expired_keys,
             late_messages: self.late_messages,
             double_pops: self.pops.count,
+            two_primaries: self.ordered_ops.two_primaries.clone(),
         }
     }
 

@@ -27,6 +27,8 @@ pub struct Op {
     /// Set if the op has an idempotency key, and [needs](Self::min_protocol) more than version 1.
     pub request: Option<Box<RequestRecord>>,
     pub publication: Option<Box<Publication>>,
+    /// Whether a primary made it for an ordered database. `deps` then has the unchanged entries, too.
+    pub is_ordered: bool,
 }
 
 /// The messages of an op.
@@ -52,7 +54,18 @@ impl Op {
     /// Returns an op that has only entries, and no dependencies.
     pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
         let (parents, deps) = Default::default();
-        Self { dot, parents, deps, hlc, entries, trace: None, idempotency_key: None, request: None, publication: None }
+        Self {
+            dot,
+            parents,
+            deps,
+            hlc,
+            entries,
+            trace: None,
+            idempotency_key: None,
+            request: None,
+            publication: None,
+            is_ordered: false,
+        }
     }
 
     pub fn messages(&self) -> &[Message] {
@@ -66,6 +79,9 @@ impl Op {
 
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
+        if self.is_ordered {
+            return MinProtocol::V5;
+        }
         let of_messages = if self.publication.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
         self.entries.iter().map(Entry::min_protocol).fold(of_messages, MinProtocol::max)
     }

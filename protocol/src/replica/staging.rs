@@ -251,7 +251,8 @@ impl Replica {
             };
             let is_late = from.is_some() && self.is_late(&op);
             self.late_messages += if is_late { op.messages().len() as u64 } else { 0 };
-            effects.push(Effect::Visible(Visible { op, from, received, is_late }));
+            let concurrent_with = self.ordered_ops.note(self.now, &op, &self.ancestry);
+            effects.push(Effect::Visible(Visible { op, from, received, is_late, concurrent_with }));
         }
         self.overlay.drop_through(through);
         self.durable = self.durable.max(through);

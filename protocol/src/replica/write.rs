@@ -105,13 +105,19 @@ impl Replica {
         prepared: PreparedWrite,
         effects: &mut Vec<Effect>,
     ) {
-        let Write { entries: changes, replaces, trace, once, messages } = write;
+        let Write { entries: changes, replaces, trace, once, messages, is_ordered } = write;
         let PreparedWrite { entries, before, notes, sums, removals } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });
         }
         self.expired_keys += removals;
         let (dot, parents) = self.next_dot();
+        // The mark only serves reports. An older peer could read neither this op nor any later one.
+        let is_ordered = is_ordered && self.writable >= MinProtocol::V5;
+        if is_ordered {
+            debug_assert!(once.is_none(), "an ordered write has no idempotency key");
+            self.changed.extend(self.staged.entries().map(|last| (last.origin, last.counter)));
+        }
         let deps = self.take_deps(dot);
         let hlc = self.clock.tick(now.wall);
         let idempotency_key = once.map(|once| once.key);
@@ -121,8 +127,18 @@ impl Replica {
         let record = is_recorded.then(|| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
         let publication =
             (!messages.is_empty()).then(|| Box::new(Publication { at: self.undisputed_time(), messages }));
-        let op =
-            Arc::new(Op { dot, parents, deps, hlc, entries, trace, idempotency_key, request: record, publication });
+        let op = Arc::new(Op {
+            dot,
+            parents,
+            deps,
+            hlc,
+            entries,
+            trace,
+            idempotency_key,
+            request: record,
+            publication,
+            is_ordered,
+        });
         self.stage(op, before, OpSource::Client(request, replaces, results), now, effects);
     }
 

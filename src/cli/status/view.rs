@@ -1,11 +1,14 @@
 //! Shows the answer of `GET /cluster` as tables. Has no I/O.
 
+mod ordering;
+
 use std::fmt;
 use std::time::Duration;
 
 use serde::Deserialize;
 
 use crate::cli::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
+use ordering::StatusOrdered;
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
@@ -36,13 +39,16 @@ struct StatusReport {
     conflicts: u64,
     disk_bytes: u64,
     read_only: bool,
-    // Older versions do not report `twins`, `draining` and `damage`.
+    // Older versions do not report `twins`, `draining`, `damage`, `primary` and `ordered`.
     #[serde(default)]
     twins: Vec<u32>,
     #[serde(default)]
     draining: Option<bool>,
     #[serde(default)]
     damage: Option<StatusDamage>,
+    primary: Option<u32>,
+    #[serde(default)]
+    ordered: StatusOrdered,
     waiting_requests: u64,
     delivery_buffer: u64,
     catching_up: Option<StatusTransfer>,
@@ -108,6 +114,9 @@ impl fmt::Display for StatusAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster '{}' as node {} knows it, {}\n", shown(&self.cluster), self.node, self.at)?;
         write!(f, "{}\n\n{}", self.nodes(), self.links())?;
+        if let lines @ [_, ..] = &self.ordering()[..] {
+            write!(f, "\n\n{}", lines.join("\n"))?;
+        }
         let damage = |node: &StatusNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
         for (number, (node, damage)) in self.nodes.iter().filter_map(damage).enumerate() {
             let apart = if number == 0 { "\n\n" } else { "\n" };

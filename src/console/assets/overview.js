@@ -5,6 +5,7 @@ import { since } from "./cluster.js";
 import { h, keyLink, render, writeLink } from "./dom.js";
 import { graph } from "./graph.js";
 import { Latency } from "./latency.js";
+import { isPrimary, orderedDatabases } from "./ordering.js";
 import { story } from "./story.js";
 import { bytes, count, duration, plain, progress, span, when } from "./words.js";
 
@@ -55,7 +56,8 @@ export class Overview {
     const { findings } = story(cluster);
     render(this.#findings, findings.map((finding) => this.#finding(finding)));
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
-    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster));
+    const ordered = orderedDatabases(cluster);
+    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster), ordered ? h("p", { id: "ordered" }, ordered) : null);
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
 
@@ -134,6 +136,7 @@ function nodesTable(cluster) {
   return table(head, cluster.nodes.map((node) => {
     const facts = node.facts;
     const name = h("span", { title: node.address }, node.name, node.self ? h("small", {}, " this node") : null,
+      isPrimary(node) ? h("small", {}, " is the primary") : null,
       facts?.read_only ? h("small", { class: "bad" }, " is read-only") : null,
       facts?.draining ? h("small", { class: "bad" }, " is being drained") : null);
     const cells = facts

@@ -2,6 +2,7 @@
 
 import { FRESH_MS, since } from "./cluster.js";
 import { h } from "./dom.js";
+import { orderingFindings } from "./ordering.js";
 import { bytes, count, duration, list, progress, when } from "./words.js";
 
 /** If more peers than this are unreachable, they share one finding. */
@@ -19,6 +20,7 @@ export function story(cluster) {
     ...damaged(cluster),
     ...unreachable(cluster, cut),
     ...cutElsewhere(cluster, cut),
+    ...orderingFindings(cluster),
     ...clocks(cluster),
     ...stateTransfers(cluster),
     ...waiting(cluster, cut),
@@ -53,6 +55,7 @@ function verdict(cluster, findings, cut) {
     ? [`${count(conflicts, "key")} ${conflicts === 1 ? "has" : "have"} conflicting values.`]
     : [];
   if (hasWrongClock(cluster)) more.push(`The clock of ${cluster.self.name} is wrong.`);
+  more.push(...findings.flatMap((finding) => finding.summary ?? []));
   if (level) return { level, verdict: [...parts, ...more].join(" ") };
   const waits = findings.some((finding) => finding.kind === "waiting");
   const unknown = findings.some((finding) => finding.kind === "unheard");

@@ -12,6 +12,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::ordering::OrderedDatabasesView;
 use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
 use super::{ClusterState, SharedClusterState};
 use crate::causality::WallMs;
@@ -84,6 +85,10 @@ struct NodeReportView {
     read_only: bool,
     /// Duplicate node ids that the node knows of: ids that two running processes use.
     twins: Vec<u32>,
+    /// The node that it names as the primary of ordered databases and of Sentinel clients; `null` if none.
+    #[schema(required)]
+    primary: Option<u32>,
+    ordered: OrderedDatabasesView,
     waiting_requests: u64,
     /// The number of received ops that can't be made visible yet.
     delivery_buffer: u64,
@@ -152,6 +157,8 @@ impl From<&NodeReport> for NodeReportView {
             disk_bytes: report.disk_bytes,
             read_only: report.read_only,
             twins: report.duplicate_ids.clone(),
+            primary: report.primary,
+            ordered: report.into(),
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,
             log_ops: report.log_ops.unwrap_or(report.position),
@@ -309,6 +316,8 @@ fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
         (&left.vector, left.read_only, left.delivery_buffer, left.draining)
             == (&right.vector, right.read_only, right.delivery_buffer, right.draining)
             && left.twins == right.twins
+            && left.primary == right.primary
+            && left.ordered == right.ordered
             && left.damage == right.damage
             && left.links.len() == right.links.len()
             && left.links.iter().zip(&right.links).all(same_link)

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use super::draining::DrainView;
+use super::ordering::OrderedDatabasesView;
 use crate::causality::{Dot, WallMs};
 use crate::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
 use crate::http::common::blocking::blocking;
@@ -73,6 +74,12 @@ struct StatusView {
     damage: Option<DamageView>,
     /// Duplicate node ids: ids of this node or of others that two running processes use.
     twins: Vec<DuplicateIdView>,
+    /// The node that this node names as the primary of ordered databases and of Sentinel clients; `null` if none.
+    #[schema(required)]
+    primary: Option<u32>,
+    ordered: OrderedDatabasesView,
+    /// The peers whose settings for ordered databases differ from this node's, as last heard.
+    ordered_differs: Vec<u32>,
     /// The progress of draining this node; `null` if it is not being drained.
     #[schema(required)]
     draining: Option<DrainView>,
@@ -260,6 +267,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
+    let ordered = OrderedDatabasesView::from(&report);
     let members = report.members.unwrap_or_default();
     Ok(StatusView {
         node: report.node,
@@ -287,6 +295,9 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
             .iter()
             .map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) })
             .collect(),
+        primary: report.primary,
+        ordered,
+        ordered_differs: node.inspector().differently_ordered_peers(),
         draining: node.drain().map(DrainView::from),
         removed: members.removed,
         unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),

@@ -65,11 +65,9 @@ impl NodeCollector {
         gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
-        gauge(
-            "causeway_primary",
-            "1 while this node is the primary for Sentinel clients.",
-            self.node.is_primary().into(),
-        );
+        gauge("causeway_primary", "1 while this node is the primary.", self.node.is_primary().into());
+        let differing = self.inspector.differently_ordered_peers().len() as f64;
+        gauge("causeway_ordered_differing_peers", "Peers with other settings for ordered databases.", differing);
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }
@@ -158,6 +156,8 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_messages,
     );
     counter("causeway_double_pops_total", "Elements that both this node and a peer have popped.", view.double_pops);
+    let concurrent = view.two_primaries.as_ref().map_or(0, |counted| counted.writes);
+    counter("causeway_ordered_concurrent_writes_total", "Ordered writes whose primary lacked another one.", concurrent);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);

@@ -102,8 +102,9 @@ fn visible(counter: u64, accepted_ms: u64, flags: u8, from: Option<NodeId>) -> V
         idempotency_key: None,
         request: None,
         publication: None,
+        is_ordered: false,
     };
-    Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5), is_late: false }
+    Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5), is_late: false, concurrent_with: None }
 }
 
 fn range(first: u64, last: u64) -> OpRange {
@@ -226,6 +227,7 @@ async fn after_a_restart_the_spans_come_from_the_log() {
             trace: Some(trace(counter, u8::from(counter % 2 == 0))),
             once: None,
             messages: Vec::new(),
+            is_ordered: false,
         };
         dots.push(running.handle.write(write).await.unwrap().dot);
     }

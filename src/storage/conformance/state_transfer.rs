@@ -63,6 +63,7 @@ impl Node {
             idempotency_key: None,
             request: None,
             publication: None,
+            is_ordered: false,
         }))
     }
 

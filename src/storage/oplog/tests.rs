@@ -64,6 +64,7 @@ impl Subject {
                 idempotency_key: None,
                 request: None,
                 publication: None,
+                is_ordered: false,
             };
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;

@@ -7,6 +7,7 @@ mod driver;
 mod feed;
 mod links;
 mod lost;
+mod ordering;
 mod reader;
 mod scripts;
 mod settle;

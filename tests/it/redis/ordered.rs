@@ -117,7 +117,7 @@ async fn double_pops_are_counted_and_logged_once_for_a_key() {
     {
         assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(pops));
         let log = cluster.nodes[node].log();
-        let warnings = log.lines().filter(|line| line.contains("connect all consumers of a queue to one node"));
+        let warnings = log.lines().filter(|line| line.contains("in an ordered database (CAUSEWAY_REDIS_ORDERED"));
         let key_of = |line: &str| ["jobs", "due"].into_iter().find(|key| line.contains(key));
         assert_eq!(Value::from_iter(warnings.map(key_of)), keys, "{log}");
     }

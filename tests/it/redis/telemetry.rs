@@ -1,6 +1,7 @@
 //! Metrics and spans.
 
 use super::client::Client;
+use super::two_primaries::{ORDERED, until_primary_among};
 use super::{RedisNode, cluster};
 use crate::otlp::{Collector, WHOLE};
 use crate::support::PATIENCE;
@@ -42,5 +43,26 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
     assert!(collector.named("apply").is_empty());
     cluster.heal();
     collector.until_trace_has(PATIENCE, &set.trace_id, &WHOLE[1..]).await;
+    assert!(!format!("{:?}", collector.spans()).contains("private"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_write_is_one_trace_through_the_primary_to_all_nodes() {
+    let collector = Collector::bind("127.0.0.1:0").await;
+    let settings =
+        [ORDERED, ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let (cluster, ports) = cluster(&settings).await;
+    let chosen = until_primary_among(&cluster, &[0, 1, 2]).await;
+    let [primary, near, third] = [0, 1, 2].map(|offset| format!("node{}", (chosen + offset) % 3));
+    assert_eq!(Client::connect(ports[(chosen + 1) % 3]).call("INCR private"), 1);
+    let apply = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == "apply").cloned()).await;
+    for peer in [&near, &third] {
+        let path = [(&*near, "INCR"), (&primary, "INCR"), (&primary, &format!("replicate {peer}")), (peer, "apply")];
+        let trace = collector.until_trace_has(PATIENCE, &apply.trace_id, &path).await;
+        let [request, run, replicate, _] =
+            path.map(|(service, name)| trace.iter().find(|span| span.service == service && span.name == name).unwrap());
+        assert_eq!([&run.parent_id, &replicate.parent_id], [&request.span_id, &run.span_id]);
+        assert_eq!(request.attributes["causeway.dot"], run.attributes["causeway.dot"]);
+    }
     assert!(!format!("{:?}", collector.spans()).contains("private"));
 }

@@ -194,7 +194,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
+          description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
           runbook: docs/operating/alerts.md#causewaydoublepops
+
+      - alert: CausewayTwoPrimaries
+        expr: sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1) > 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster {{ $labels.cluster }} has {{ $value }} primaries"
+          runbook: docs/operating/alerts.md#causewaytwoprimaries
+
+      - alert: CausewayConcurrentOrderedWrites
+        expr: increase(causeway_ordered_concurrent_writes_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Two primaries have written; the log of {{ $labels.instance }} names the keys"
+          runbook: docs/operating/alerts.md#causewayconcurrentorderedwrites
+
+      - alert: CausewayOrderedSettingsDiffer
+        expr: causeway_ordered_differing_peers > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} and a peer have different settings for ordered databases"
+          runbook: docs/operating/alerts.md#causewayorderedsettingsdiffer
 
       - alert: CausewayLimitRefusals
         expr: increase(causeway_redis_limit_refusals_total[15m]) > 0

@@ -9,9 +9,10 @@ use crate::format::backup::BackupHead;
 use crate::format::base::Base;
 use crate::format::identity::StoredIdentity;
 use crate::format::report::{
-    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport, UnknownMember,
-    WriteReceipt,
+    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport,
+    TwoPrimariesReport, UnknownMember, WriteReceipt,
 };
+use crate::format::role::OrderedSettings;
 use crate::format::siblings::{KeyRecord, ValuePointer};
 use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use crate::replica::{
@@ -49,6 +50,7 @@ pub(super) fn op() -> Op {
         idempotency_key: Some("order-4711".into()),
         request: None,
         publication: None,
+        is_ordered: false,
     }
 }
 
@@ -64,6 +66,7 @@ pub(super) fn plain_op() -> Op {
         idempotency_key: None,
         request: None,
         publication: None,
+        is_ordered: false,
     }
 }
 
@@ -269,6 +272,9 @@ pub(super) fn node_report() -> NodeReport {
         duplicate_ids: vec![],
         members: None,
         damage: None,
+        primary: None,
+        ordered: None,
+        two_primaries: None,
     }
 }
 
@@ -304,6 +310,17 @@ pub(super) fn report_with_members() -> NodeReport {
 /// The report of a node with damaged data.
 pub(super) fn report_with_damage() -> NodeReport {
     NodeReport { damage: Some(DamageReport { keys: true, log: false }), ..node_report() }
+}
+
+pub(super) fn report_with_two_primaries() -> NodeReport {
+    let counted =
+        TwoPrimariesReport { writes: 3, nodes: vec![0, 2], first_written_ms: 10, last_written_ms: 11, noticed_ms: 12 };
+    let ordered = Some(OrderedSettings { databases: 0b101, needs_majority: true });
+    NodeReport { primary: Some(2), ordered, two_primaries: Some(counted), ..NodeReport::default() }
+}
+
+pub(super) fn ordered_op() -> Op {
+    Op { is_ordered: true, ..plain_op() }
 }
 
 /// The context that a write with a context returns.

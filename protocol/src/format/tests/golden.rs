@@ -51,6 +51,14 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
+golden!(
+    report_with_two_primaries,
+    "protocol5",
+    examples::report_with_two_primaries(),
+    report::encode_report,
+    report::decode_report
+);
 golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,

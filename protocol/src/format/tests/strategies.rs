@@ -199,7 +199,8 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
                 cause: crate::types::KeyCause::of_number(hlc as u8),
             }
         });
-        let op = Op { parents, deps, trace, idempotency_key, ..Op::new(dot, Hlc(hlc), entries.collect()) };
+        let is_ordered = hlc % 7 == 0;
+        let op = Op { parents, deps, trace, idempotency_key, is_ordered, ..Op::new(dot, Hlc(hlc), entries.collect()) };
         let sums = op.entries.iter().filter(|entry| entry.is_add()).map(|_| hlc.into()).collect();
         let is_recorded = op.min_protocol() > crate::types::MinProtocol::V1 && op.idempotency_key.is_some();
         Op { request: is_recorded.then(|| Box::new(RequestRecord { hash: hlc.into(), sums })), ..op }

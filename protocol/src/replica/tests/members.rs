@@ -44,6 +44,7 @@ fn op(node: u32) -> Arc<Op> {
         idempotency_key: None,
         request: None,
         publication: None,
+        is_ordered: false,
     })
 }
 

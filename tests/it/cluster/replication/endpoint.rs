@@ -27,6 +27,7 @@ fn an_op(counter: u64, key: &str) -> Op {
         idempotency_key: None,
         request: None,
         publication: None,
+        is_ordered: false,
     }
 }
 

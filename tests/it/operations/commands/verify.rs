@@ -87,6 +87,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
         idempotency_key: None,
         request: None,
         publication: None,
+        is_ordered: false,
     };
     let append = Append { position: 1, op: Arc::new(op), states: states.collect() };
     let count = values.len() as u64;

@@ -88,6 +88,7 @@ fn push(counters: &[u64]) -> Vec<u8> {
             idempotency_key: None,
             request: None,
             publication: None,
+            is_ordered: false,
         })
     });
     let sender = statement(&[5], counters[0]);

@@ -5,7 +5,7 @@ use crate::bugs::{Bug, STAGING, WRITE, at, one};
 const EFFECT: &str = "protocol/src/replica/effect.rs";
 const OP_FORMAT: &str = "protocol/src/format/op.rs";
 
-const MADE_VISIBLE: &str = "«effects.push(Effect::Visible(Visible { op, from, received, is_late }))»;";
+const MADE_VISIBLE: &str = "«effects.push(Effect::Visible(Visible { op, from, received, is_late, concurrent_with }))»;";
 
 pub(crate) const MESSAGE_BUGS: &[Bug] = &[
     // Delivery.
@@ -17,7 +17,7 @@ pub(crate) const MESSAGE_BUGS: &[Bug] = &[
                 "«self.idempotency.note(received, self.position, &op)»;",
                 "{
                     self.idempotency.note(received, self.position, &op);
-                    let early = Visible { op: op.clone(), from: None, received: received.wall, is_late: false };
+                    let early = Visible { op: op.clone(), from: None, received: received.wall, is_late: false, concurrent_with: None };
                     effects.push(Effect::Visible(early));
                 }",
             ),
@@ -26,7 +26,7 @@ pub(crate) const MESSAGE_BUGS: &[Bug] = &[
     },
     one(
         "messages-of-a-commit-reversed",
-        &[at(STAGING, MADE_VISIBLE, "effects.insert(0, Effect::Visible(Visible { op, from, received, is_late }))")],
+        &[at(STAGING, MADE_VISIBLE, "effects.insert(0, Effect::Visible(Visible { op, from, received, is_late, concurrent_with }))")],
     ),
     one(
         "forwarded-message-heard-twice",
@@ -35,7 +35,7 @@ pub(crate) const MESSAGE_BUGS: &[Bug] = &[
             MADE_VISIBLE,
             "{
                 let times = 1 + usize::from(from.is_some_and(|from| from != op.dot.origin.node));
-                effects.extend(vec![Effect::Visible(Visible { op, from, received, is_late }); times]);
+                effects.extend(vec![Effect::Visible(Visible { op, from, received, is_late, concurrent_with }); times]);
             }",
         )],
     ),

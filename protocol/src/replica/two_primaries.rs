@@ -1,0 +1,79 @@
+//! Notices that two primaries have written to ordered databases.
+//!
+//! While all is well, the writer of each [ordered op](Op::is_ordered) has all earlier ones, also across a handover. So a
+//! node counts each ordered op whose writer lacked one that is already visible here:
+//!
+//! ```text
+//! a1 <- a2             a2 is from the other side of a partition, or the primary a crashed before it sent a2
+//!   ^-- b1 <- b2       node b counts a2, and node a counts b1 and b2
+//! ```
+//!
+//! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node compares only ops
+//! that became visible one by one since its start: not those that it found on its disk, or got in a state transfer.
+
+use std::collections::BTreeSet;
+
+use super::effect::{MonoMs, Now};
+use super::op::Op;
+use crate::causality::{Ancestry, Dot, NodeId, VersionVector, WallMs};
+
+/// An incident ends when the node has counted no op for so long.
+const INCIDENT_GAP_MS: u64 = 60_000;
+
+/// The concurrent ordered ops that a node has counted. All fields but the first describe the latest incident.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TwoPrimaries {
+    /// The count since the start.
+    pub writes: u64,
+    /// The primaries of all sides.
+    pub nodes: BTreeSet<NodeId>,
+    /// The times of the counted ops, by their writers' clocks.
+    pub first_written: WallMs,
+    pub last_written: WallMs,
+    /// When the node last counted an op.
+    pub noticed: WallMs,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OrderedOps {
+    /// The ordered ops on which no other depends. A writer that has these has all.
+    frontier: Vec<Dot>,
+    last_counted: MonoMs,
+    pub(super) two_primaries: Option<TwoPrimaries>,
+}
+
+impl OrderedOps {
+    /// Notes an op that becomes visible. If the op counts, returns an ordered op that its writer lacked.
+    pub(super) fn note(&mut self, now: Now, op: &Op, ancestry: &Ancestry) -> Option<Dot> {
+        if !op.is_ordered {
+            return None;
+        }
+        self.frontier.retain(|earlier| earlier.origin != op.dot.origin);
+        if !self.frontier.is_empty() {
+            let of_writer: VersionVector = op.deps.iter().copied().chain([op.dot]).collect();
+            self.frontier.retain(|earlier| !ancestry.covers(&of_writer, *earlier));
+        }
+        let lacked = self.frontier.last().copied();
+        self.frontier.push(op.dot);
+        if lacked.is_some() {
+            self.count(now, op.hlc.wall());
+        }
+        lacked
+    }
+
+    fn count(&mut self, now: Now, written: WallMs) {
+        let nodes = self.frontier.iter().map(|dot| dot.origin.node).collect();
+        let mut new =
+            TwoPrimaries { writes: 1, nodes, first_written: written, last_written: written, noticed: now.wall };
+        if let Some(old) = self.two_primaries.take() {
+            new.writes += old.writes;
+            if now.mono.since(self.last_counted) < INCIDENT_GAP_MS {
+                new.nodes.extend(old.nodes);
+                new.first_written = old.first_written.min(written);
+                new.last_written = old.last_written.max(written);
+            }
+        }
+        self.two_primaries = Some(new);
+        self.last_counted = now.mono;
+    }
+}

@@ -1,0 +1,63 @@
+//! Warnings that name the keys of double pops and of concurrent ordered writes. A program with many keys must not flood the log.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use crate::causality::{Dot, Origin};
+use crate::replica::Op;
+use crate::types::Key;
+use crate::types::key_name::{database_of, name_of};
+
+/// The limit for double pops since the start, and for ordered writes in one [`PERIOD`].
+const MAX_KEYS: usize = 100;
+const PERIOD: Duration = Duration::from_secs(60);
+/// The end of the year 9999. RFC 3339 has no later times.
+const LAST_MS: u64 = 253_402_300_799_999;
+
+#[derive(Default)]
+pub(super) struct KeyWarnings {
+    double_pop_keys: usize,
+    period_began: Option<Instant>,
+    /// The keys of ordered writes that were logged in this period, each with its writer.
+    ordered_keys: BTreeSet<(Origin, Key)>,
+}
+
+impl KeyWarnings {
+    pub(super) fn double_pop(&mut self, key: &str) {
+        self.double_pop_keys += 1;
+        if self.double_pop_keys <= MAX_KEYS {
+            tracing::warn!(
+                key,
+                "consumers at this node and at a peer got the same element: keep queues in an ordered database \
+                 (CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md)"
+            );
+        }
+    }
+
+    pub(super) fn concurrent_ordered_write(&mut self, op: &Op, concurrent_with: Dot) {
+        if self.period_began.is_none_or(|began| began.elapsed() >= PERIOD) {
+            self.period_began = Some(Instant::now());
+            self.ordered_keys.clear();
+        }
+        for entry in &op.entries {
+            if self.ordered_keys.len() == MAX_KEYS {
+                return;
+            }
+            if !self.ordered_keys.insert((op.dot.origin, entry.key.clone())) {
+                continue;
+            }
+            tracing::warn!(
+                key = &*String::from_utf8_lossy(&name_of(&entry.key)),
+                database = database_of(&entry.key),
+                written = %humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(op.hlc.wall().0.min(LAST_MS))),
+                dot = %op.dot,
+                "two primaries have written: node {} wrote this key without an ordered write of node {}",
+                op.dot.origin.node,
+                concurrent_with.origin.node,
+            );
+            if self.ordered_keys.len() == MAX_KEYS {
+                tracing::warn!("two primaries have written: the log names no more than {MAX_KEYS} keys a minute");
+            }
+        }
+    }
+}
