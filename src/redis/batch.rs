@@ -18,6 +18,7 @@ use super::turn::{SHORT_STEPS, Turn, TurnPermits};
 use crate::causality::Dot;
 use crate::node::{KeyReader, OrderedSettings, Tenure};
 use crate::replica::Write;
+use crate::types::key_name::database_of;
 use crate::types::{KeyStates, Keyspace};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
@@ -158,7 +159,9 @@ impl CommandBatch {
             return Err(Setback::Retry { need: Need::LargeTurn, finished });
         }
         stats.finish();
-        let write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
+        let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
+        write.is_ordered =
+            tenure.is_some() && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
         Ok((BatchRun { result, permits, last_step }, write))
     }
