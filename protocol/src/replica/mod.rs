@@ -106,6 +106,7 @@ mod staging;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod two_primaries;
 mod window;
 mod write;
 
@@ -127,6 +128,7 @@ pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
 pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
+pub use two_primaries::TwoPrimaries;
 pub use window::MAX_IN_FLIGHT;
 
 use crate::causality::{
@@ -146,6 +148,7 @@ use overlay::Overlay;
 use receive::PendingAnswer;
 use removal::PeerHorizon;
 use staging::Staged;
+use two_primaries::OrderedOps;
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
 /// the same time.
@@ -289,6 +292,7 @@ pub struct Replica {
     expired_keys: u64,
     late_messages: u64,
     pops: DoublePops,
+    ordered_ops: OrderedOps,
 }
 
 impl Replica {
@@ -335,6 +339,7 @@ impl Replica {
             expired_keys: 0,
             late_messages: 0,
             pops: DoublePops::default(),
+            ordered_ops: OrderedOps::default(),
             options,
         }
     }
@@ -435,6 +440,7 @@ impl Replica {
             expired_keys: self.expired_keys,
             late_messages: self.late_messages,
             double_pops: self.pops.count,
+            two_primaries: self.ordered_ops.two_primaries.clone(),
         }
     }
 

@@ -54,6 +54,14 @@ golden!(identity_with_versions, "protocol3", examples::identity_with_versions(),
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
 golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
 golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);
+golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
+golden!(
+    report_with_two_primaries,
+    "protocol5",
+    examples::report_with_two_primaries(),
+    report::encode_report,
+    report::decode_report
+);
 golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,

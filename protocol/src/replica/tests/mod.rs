@@ -13,5 +13,6 @@ mod messages;
 mod random;
 mod restarts;
 mod script;
+mod two_primaries;
 mod window;
 mod world;
