@@ -58,6 +58,10 @@ impl NodeHandle {
         self.role_report().claims()
     }
 
+    pub(super) fn role_time(&self) -> MonoMs {
+        MonoMs(self.shared.epoch.elapsed().as_millis() as u64)
+    }
+
     fn fitness(&self) -> Fitness {
         match self.service_state() {
             _ if self.shared.ordering.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
@@ -72,9 +76,10 @@ impl NodeHandle {
         let mut choice = self.shared.roles.choice.lock();
         change(&mut choice);
         let before = choice.report().primary;
-        let now = MonoMs(self.shared.epoch.elapsed().as_millis() as u64);
+        let now = self.role_time();
         choice.decide(now, self.fitness());
         let view = self.view();
+        choice.set_lagging(self.expects_older_writes() || view.read_only || self.shared.disk_reserve.refuses_peers());
         choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
         let standing = choice.standing();
         self.shared.ordering.standing.send_if_modified(|old| std::mem::replace(old, standing.clone()) != *standing);

@@ -21,7 +21,7 @@ use super::effect::{MonoMs, OpRange};
 use super::peer_progress::range_of;
 use crate::causality::{Dot, Origin};
 
-/// The most messages in flight on one link. Peers refuse a signed request that 64 later ones have overtaken.
+/// The most messages in flight on one link.
 pub const MAX_IN_FLIGHT: usize = 32;
 
 /// The smallest round trip of a long link.

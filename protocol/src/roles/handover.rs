@@ -12,8 +12,8 @@
 //! reaches other nodes than this node does. That is a partition. But old reports look the same after a crash or a restart.
 //! So rule 3 makes the exception only when this node has lost no link for [`SETTLE_MS`], or for the last primary if that is away.
 //!
-//! With the majority setting, a tenure begins only when a majority follows it. It ends when that majority is lost or the
-//! primary was frozen, because another primary may have written. The claim stays, and its next tenure begins by rule 3.
+//! A tenure ends when its primary was frozen, because another may have written. With the majority setting, it also ends
+//! when no majority follows it any more. The claim stays, and its next tenure begins by rule 3.
 
 use super::{FROZEN_MS, PeerRole, RoleChoice, RoleView};
 use crate::causality::{Ancestry, VersionVector};
@@ -131,6 +131,11 @@ impl RoleChoice {
         }
     }
 
+    /// Whether the node was frozen since it last applied the rules. It must apply them before it opens a write.
+    pub fn is_stale(&self, now: MonoMs) -> bool {
+        now.since(self.handover.updated) >= FROZEN_MS
+    }
+
     pub fn standing(&self) -> &Standing {
         &self.handover.standing
     }
@@ -161,7 +166,7 @@ impl RoleChoice {
             return;
         }
         handover.note_links(now, view);
-        handover.end_without_majority(now, view);
+        handover.end_if_replaceable(now, view);
         handover.updated = now;
         let chosen = view.primary_of(&view.own).and_then(RoleReport::tenure);
         if view.own.followed() == chosen {
@@ -207,14 +212,12 @@ impl Handover {
     }
 
     /// Ends this node's tenure as a restart would. A higher term would make its claim stronger.
-    fn end_without_majority(&self, now: MonoMs, view: &mut RoleView) {
+    fn end_if_replaceable(&self, now: MonoMs, view: &mut RoleView) {
         if view.own_tenure().is_none() {
             return;
         }
         let was_frozen = now.since(self.updated) >= FROZEN_MS;
-        let followers = if was_frozen { 0 } else { view.witnesses().count() };
-        if (self.has_begun || was_frozen)
-            && !self.are_enough(followers)
+        if (was_frozen || (self.has_begun && !self.are_enough(view.witnesses().count())))
             && let Some(order) = &mut view.own.order
         {
             order.boot = order.boot.wrapping_add(1);

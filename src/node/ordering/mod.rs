@@ -136,6 +136,9 @@ impl NodeHandle {
 
     fn try_open<'a>(&'a self, gate: Option<RwLockReadGuard<'a, ()>>) -> Result<OrderedWrite<'a>, Route> {
         let mut choice = self.shared.roles.choice.lock();
+        if choice.is_stale(self.role_time()) {
+            return Err(Route::Wait);
+        }
         let route = choice.standing().route;
         let primary = if let Route::Peer(link) = route { Some(link) } else { None };
         Ok(OrderedWrite { node: self, ticket: choice.open_write().ok_or(route)?, primary, _gate: gate })
