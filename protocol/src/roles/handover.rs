@@ -10,10 +10,13 @@
 //!
 //! Rules 2 and 3 make an exception for a peer that is *apart*: it is not linked with this node, or it keeps a primary that
 //! reaches other nodes than this node does. That is a partition. But old reports look the same after a crash or a restart.
-//! So rule 3 makes the exception only when this node has lost no link for [`SETTLE_MS`], or for the last primary if that is away.
+//! So rule 3 makes the exception only when no link of this node has changed for [`SETTLE_MS`], or for the last primary if that is away.
 //!
 //! With the majority setting, a tenure begins only when a majority follows it. It ends when that majority is lost or the
 //! primary was frozen, because another primary may have written. The claim stays, and its next tenure begins by rule 3.
+
+#[cfg(test)]
+mod tests;
 
 use super::{FROZEN_MS, PeerRole, RoleChoice, RoleView};
 use crate::causality::{Ancestry, VersionVector};
@@ -22,6 +25,9 @@ use crate::replica::{LinkId, MonoMs};
 
 /// How long the open writes of a tenure may delay the next one, while its primary is linked. A script can take 5 s.
 const FINISH_MS: u64 = 10_000;
+
+/// How long they may delay it otherwise. The closed port of a primary that has stopped refuses them, so they are not in doubt.
+const REFUSAL_MS: u64 = 200;
 
 /// Time for a call that was under way to fail, and for the next one to bring a report.
 const SETTLE_MS: u64 = 1_500;
@@ -98,6 +104,14 @@ impl Standing {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PeerReach {
+    Unknown,
+    Away,
+    OneWay,
+    Linked,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
     standing: Standing,
@@ -110,9 +124,9 @@ pub(super) struct Handover {
     has_begun: bool,
     /// The last peer that this node has followed.
     predecessor: Option<u32>,
-    /// For each peer, whether it was linked at the last update. One that was not asked yet counts as linked.
-    linked: Vec<bool>,
-    link_lost: MonoMs,
+    /// For each peer, as of the last update.
+    reach: Vec<PeerReach>,
+    reach_changed: MonoMs,
     updated: MonoMs,
 }
 
@@ -160,7 +174,7 @@ impl RoleChoice {
         if view.own.order.is_none() {
             return;
         }
-        handover.note_links(now, view);
+        handover.note_reach(now, view);
         handover.end_without_majority(now, view);
         handover.updated = now;
         let chosen = view.primary_of(&view.own).and_then(RoleReport::tenure);
@@ -181,29 +195,29 @@ impl RoleChoice {
 
 impl Handover {
     pub(super) fn new(peers: usize) -> Self {
-        Self { linked: vec![true; peers], ..Self::default() }
+        Self { reach: vec![PeerReach::Unknown; peers], ..Self::default() }
     }
 
-    fn note_links(&mut self, now: MonoMs, view: &RoleView) {
-        for (peer, was_linked) in view.peers.iter().zip(&mut self.linked) {
-            let is_linked = match peer {
-                PeerRole::Unasked => true,
-                PeerRole::Away { .. } => false,
-                PeerRole::Answered { report, .. } => view.is_linked(report),
+    fn note_reach(&mut self, now: MonoMs, view: &RoleView) {
+        for (peer, before) in view.peers.iter().zip(&mut self.reach) {
+            let reach = match peer {
+                PeerRole::Unasked => PeerReach::Unknown,
+                PeerRole::Away { .. } => PeerReach::Away,
+                PeerRole::Answered { report, .. } if view.is_linked(report) => PeerReach::Linked,
+                PeerRole::Answered { .. } => PeerReach::OneWay,
             };
-            if *was_linked && !is_linked {
-                self.link_lost = now;
+            if std::mem::replace(before, reach) != reach {
+                self.reach_changed = now;
             }
-            *was_linked = is_linked;
         }
     }
 
     fn is_settled(&self) -> bool {
-        self.updated.since(self.link_lost) >= SETTLE_MS
+        self.updated.since(self.reach_changed) >= SETTLE_MS
     }
 
     fn are_enough(&self, followers: usize) -> bool {
-        !self.needs_majority || 2 * (followers + 1) > self.linked.len() + 1
+        !self.needs_majority || 2 * (followers + 1) > self.reach.len() + 1
     }
 
     /// Ends this node's tenure as a restart would. A higher term would make its claim stronger.
@@ -228,7 +242,7 @@ impl Handover {
         let is_its_process =
             |it: &&RoleReport| it.node == old.node && it.order.as_ref().is_some_and(|order| order.boot == old.boot);
         let Some(primary) = view.all_reports().find(is_its_process).filter(|it| view.is_linked(it)) else {
-            return true;
+            return old.node == view.own.node || self.open_writes == 0 || now.since(since) >= REFUSAL_MS;
         };
         let is_finishing = primary.followed() == Some(old) && primary.tenure() != Some(old);
         let needs_witness = primary.node != view.own.node && is_finishing;

@@ -2,7 +2,7 @@
 
 use super::examples::dot;
 use crate::causality::{Hlc, WallMs};
-use crate::format::role::{ClientAddress, RoleReport};
+use crate::format::role::{ClientAddress, OrderReport, OrderedSettings, RoleReport, Tenure};
 use crate::replica::Op;
 use crate::types::{Entry, KeyCause, Meta, Sibling, Siblings};
 
@@ -25,4 +25,15 @@ pub(super) fn role_report_with_peers() -> RoleReport {
         sentinel: Some(ClientAddress { host: "node1".to_owned(), port: 26379 }),
         ..super::examples_of_protocol_4::role_report()
     }
+}
+
+pub(super) fn role_report_with_order() -> RoleReport {
+    let order = OrderReport {
+        settings: OrderedSettings { databases: 0b101, needs_majority: true },
+        boot: 9,
+        followed: Some(Tenure { node: 1, boot: 9, term: 7 }),
+        had: [dot(4, 5, 7)].into_iter().collect(),
+        is_lagging: false,
+    };
+    RoleReport { order: Some(order), ..role_report_with_peers() }
 }

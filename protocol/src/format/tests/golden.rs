@@ -67,6 +67,7 @@ golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
+golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);

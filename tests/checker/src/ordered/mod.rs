@@ -7,7 +7,7 @@
 //! | `given-once` | on a key with a command in doubt, still no id, lock or job is given twice |
 //! | `reply-after-ops` | a node replies only when its disk has all that the primary had after the command |
 //! | `runs-once` | an answered command ran once, a refused one never, and one in doubt at most once |
-//! | `no-doubt` | only a crash, a cut or the loss of a needed majority leaves a command in doubt |
+//! | `no-doubt` | only a crash, a cut, the loss of a needed majority or a stop during a long script leaves a command in doubt |
 //! | `no-refusal` | only a node that may lack a needed majority refuses a write |
 //! | `short-wait` | no write waits for more than 5 s while the faults stay the same |
 //! | `jobs-survive` | each acknowledged job was popped, or is at every node in the end |

@@ -6,6 +6,8 @@ use super::{Disruption, ExactWrite, Millis, OrderedHistory};
 /// So long after a fault has ended, its node counts as caught up, and its peers must know that.
 pub const RECOVERY_MS: Millis = 4_000;
 const WAIT_MS: Millis = 5_000;
+/// A stop has a time limit, and need not wait for a longer script.
+const STOP_SCRIPT_MS: Millis = 2_000;
 
 impl Disruption {
     fn is_cut(&self) -> bool {
@@ -60,11 +62,20 @@ impl OrderedHistory {
     }
 
     pub(super) fn may_doubt(&self, write: &ExactWrite, ended: Millis) -> bool {
-        self.during(write.sent, ended).any(|it| it.is_crash() || it.is_cut()) || self.may_lack_majority(write, ended)
+        let has_long_script = self.writes.iter().any(|it| it.takes > STOP_SCRIPT_MS);
+        let interrupts = |it: &Disruption| it.is_crash() || it.is_cut() || (it.kind == Stop && has_long_script);
+        self.during(write.sent, ended).any(interrupts) || self.may_lack_majority(write, ended)
     }
 
     pub(super) fn may_refuse(&self, write: &ExactWrite, ended: Millis) -> bool {
-        let cuts_it_off = |it: &Disruption| matches!(it.kind, Cuts(_)) || (it.is_cut() && it.node == write.node);
+        // Beside a silent node, a second fault can make the others follow different primaries for a moment.
+        let has_several = self.during(write.sent, ended).count() > 1;
+        let cuts_it_off = |it: &Disruption| match it.kind {
+            Cuts(_) => true,
+            Freeze | Isolation => it.node == write.node || has_several,
+            PowerLoss => has_several,
+            Kill | Wipe | Stop | Drain | LateReports => false,
+        };
         (self.needs_majority && self.during(write.sent, ended).any(cuts_it_off)) || self.may_lack_majority(write, ended)
     }
 

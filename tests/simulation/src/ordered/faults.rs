@@ -9,8 +9,9 @@ use super::calls::CallRequest;
 use super::site::{Resignation, SimulatedSite, SiteProcess};
 use super::{OrderedCluster, RUNNING, SiteEvent};
 
-/// How long a node that stops takes at most to pass its role on, and then to finish its clients' writes.
-const STOP_PATIENCE_MS: Millis = 7_000;
+/// How long a node that stops takes at most to pass its role on, and in all, with its clients' last writes.
+const RESIGN_PATIENCE_MS: Millis = 3_000;
+const STOP_PATIENCE_MS: Millis = 4_000;
 
 impl OrderedCluster {
     pub(super) fn start(&mut self, node: usize) {
@@ -49,7 +50,7 @@ impl OrderedCluster {
                 self.sites[node] = SimulatedSite::default();
             }
             DisruptionKind::Stop => {
-                let deadline = self.now + STOP_PATIENCE_MS;
+                let deadline = self.now + RESIGN_PATIENCE_MS;
                 self.process(node).resignation = Some(Resignation { fault, is_replaced: false, deadline });
                 self.decide(node);
                 self.advance(node);
@@ -88,7 +89,11 @@ impl OrderedCluster {
     pub(super) fn advance_stop(&mut self, node: usize) {
         let Some(mut stop) = self.process(node).resignation else { return };
         if !stop.is_replaced && (self.is_due(node, stop.deadline) || self.is_replaced(node)) {
-            stop = Resignation { is_replaced: true, deadline: self.now + STOP_PATIENCE_MS, ..stop };
+            stop = Resignation {
+                is_replaced: true,
+                deadline: stop.deadline - RESIGN_PATIENCE_MS + STOP_PATIENCE_MS,
+                ..stop
+            };
             self.process(node).resignation = Some(stop);
         }
         let is_idle = self.process(node).clients.iter().all(|task| task.open.is_none());

@@ -81,6 +81,11 @@ impl OrderedPlan {
         let node = (rng.u8(..3) == 0).then(|| rng.usize(..self.nodes));
         self.steps.push((at, PlannedStep::Fault { kind, node, lasts }));
         self.steps.push((at - 100 + rng.u64(..lasts), PlannedStep::LocalWrite { node: rng.usize(..self.nodes) }));
+        // The node returns with old data, and is the only one that can have the role.
+        if kind == Freeze && lasts > 3_000 && rng.bool() {
+            let drain = |node| PlannedStep::Fault { kind: Drain, node: Some(node), lasts: 1_000 };
+            self.steps.extend((0..self.nodes).map(|node| (at + lasts - rng.u64(1..500), drain(node))));
+        }
         self.add_writes(3, at - 80, 100, 0);
         self.add_writes(2, at, lasts.min(600), 0);
         self.add_writes(2 + lasts / 2_000, at, lasts + 300, 0);

@@ -9,6 +9,7 @@ mod bugs;
 mod data_types;
 mod extended;
 mod messages;
+mod ordered;
 mod plant;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use bugs::{BUGS, Bug};
 use data_types::TYPES_BUGS;
 use extended::EXTENDED_BUGS;
 use messages::MESSAGE_BUGS;
+use ordered::ORDERED_BUGS;
 use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
@@ -34,7 +36,7 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS)
+    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS).chain(ORDERED_BUGS)
 }
 
 #[test]
@@ -60,6 +62,7 @@ fn every_bug_is_found() {
         (EXTENDED_BUGS, &["--extended"]),
         (TYPES_BUGS, &["--types"]),
         (MESSAGE_BUGS, &["--messages"]),
+        (ORDERED_BUGS, &["--ordered"]),
     ];
     for (bugs, flags) in suites {
         let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);
