@@ -45,6 +45,7 @@ async fn plan_without_digests(nodes: usize) -> Plan {
 
 /// Starts a relay to the port `target`, and returns its own port.
 async fn relay(target: u16, held: mpsc::UnboundedSender<HeldPush>) -> u16 {
+    let client = client(&[]).build().unwrap();
     let pass_on = move |headers: HeaderMap, body: Bytes| async move {
         sleep(DELAY).await;
         let counters: Vec<u64> = message::decode_push(&body).unwrap().ops.iter().map(|op| op.dot.counter).collect();
@@ -54,7 +55,7 @@ async fn relay(target: u16, held: mpsc::UnboundedSender<HeldPush>) -> u16 {
                 return Err(StatusCode::BAD_GATEWAY);
             }
         }
-        let request = client().post(format!("http://127.0.0.1:{target}{CALL}")).headers(headers).body(body);
+        let request = client.post(format!("http://127.0.0.1:{target}{CALL}")).headers(headers).body(body);
         let answer = request.send().await.unwrap();
         Ok((answer.status(), [(CONTENT_TYPE, message::CONTENT_TYPE)], answer.bytes().await.unwrap()))
     };
