@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{oneshot, watch};
 
@@ -172,6 +172,11 @@ impl NodeHandle {
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
         self.shared.peers.boots.note_answer(link, answer.receiver.boot);
         self.feed(Input::Answered { link, carried, answer });
+    }
+
+    /// Reports how long the answer to a digest took.
+    pub fn note_round_trip(&self, link: LinkId, took: Duration) {
+        self.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
     }
 
     /// Reports that a [`SendOrder`](crate::replica::SendOrder) failed.

@@ -25,7 +25,7 @@ use super::wall_now;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::replica::{
     DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    SendOrder, TICK_MS, View, Visible, Write,
+    SendOrder, View, Visible, Write,
 };
 use crate::storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 
@@ -114,7 +114,7 @@ impl Owner {
     /// When the replica next needs a tick.
     fn next_tick(&self) -> Option<Instant> {
         let due = self.replica.due()?;
-        self.started.checked_add(Duration::from_millis(due.0.next_multiple_of(TICK_MS)))
+        self.started.checked_add(Duration::from_millis(due.0))
     }
 
     fn take(&mut self, command: Command) {
@@ -319,8 +319,8 @@ impl Owner {
     }
 
     fn feed_at(&mut self, now: Now, input: Input) {
-        // Writes and ticks change the view only if they change the list of duplicate node ids.
-        let publish = !matches!(input, Input::Write { .. } | Input::Tick);
+        // These inputs change the view only if they change the list of duplicate node ids.
+        let publish = !matches!(input, Input::Write { .. } | Input::Tick | Input::Ask { .. } | Input::RoundTrip { .. });
         self.catch_up.note_input(now.mono, &input);
         let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
@@ -370,8 +370,7 @@ impl Owner {
                 }
             }
             Effect::Send(send) => {
-                // The channel has room, because one order is under way at a time. A sender that has ended needs no
-                // orders.
+                // The channel has room for all orders in flight. A sender that has ended needs no orders.
                 let _ = self.orders[send.link.0].try_send(send);
             }
             Effect::Visible(visible) => self.visible(&visible),

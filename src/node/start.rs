@@ -47,8 +47,8 @@ pub struct NodeOptions {
 pub struct RunningNode {
     /// The interface for other modules.
     pub handle: NodeHandle,
-    /// What to send to each peer, in the order of `ReplicaOptions::peers`. A peer has one order at a time, which must
-    /// end with a call of `NodeHandle::answered`, `chunk_answered` or `send_failed`.
+    /// What to send to each peer, in the order of `ReplicaOptions::peers`. Each order must end with a call of
+    /// `NodeHandle::answered`, `chunk_answered` or `send_failed`, the oldest first.
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
     /// Report requests to each peer, in the same order. Answer each, or drop it if there is no answer.
     pub report_requests: Vec<mpsc::Receiver<PendingReport>>,
@@ -80,7 +80,8 @@ pub fn start(
     let (request_senders, report_requests) =
         replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
     let history = Arc::new(History::behind(recovered.checkpoint.position));
-    let (order_senders, orders): (_, Vec<_>) = replica_options.peers.iter().map(|_| mpsc::channel(1)).unzip();
+    let (order_senders, orders): (_, Vec<_>) =
+        replica_options.peers.iter().map(|_| mpsc::channel(replica_options.max_in_flight)).unzip();
     let mut replica = Replica::new(replica_options, seed, recovered);
     let epoch = Instant::now();
     replica.set_time(Now { mono: MonoMs(0), wall: wall_now() });

@@ -9,12 +9,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::NodeHandle;
 use crate::causality::{Dot, NodeId, VersionVector};
-use crate::replica::{LinkView, View};
+use crate::replica::{Input, LinkId, LinkView, View};
 
 /// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
 const MAX_EAGER_CHECKS: u32 = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The pauses after each time that a request asks peers whether they have an op. Then it relies on the regular digests.
+const ASK_PAUSES_MS: [u64; 8] = [2, 4, 8, 16, 32, 64, 128, 256];
 
 /// This node did not reach a causal context in time.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -88,6 +91,33 @@ impl NodeHandle {
             (vector, _) => vector.is_some() && link.away_since.is_none(),
         };
         view.links.iter().filter(has).count()
+    }
+
+    /// Waits until [`Self::peers_with`] is at least `count`.
+    pub async fn until_peers_have(&self, dot: Option<Dot>, count: usize, wait: Duration) {
+        let deadline = Instant::now() + wait;
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let is_reached = |view: &View| Self::peers_with(view, dot) >= count;
+        // Peers acknowledge an op only to the node that pushes it, so any other node must ask them.
+        if let Some(dot) = dot.filter(|dot| dot.origin.node != self.shared.members.own) {
+            for pause in ASK_PAUSES_MS.map(Duration::from_millis) {
+                if is_reached(&self.view()) || left().is_zero() {
+                    return;
+                }
+                self.ask_peers_without(dot);
+                self.until(pause.min(left()), is_reached).await;
+            }
+        }
+        self.until(left(), is_reached).await;
+    }
+
+    fn ask_peers_without(&self, dot: Dot) {
+        let view = self.view();
+        for (index, link) in view.links.iter().enumerate() {
+            if link.vector.as_ref().is_some_and(|vector| !view.ancestry.covers(vector, dot)) {
+                self.feed(Input::Ask { link: LinkId(index) });
+            }
+        }
     }
 
     /// Waits for a condition on the view. Returns whether it came true in time.

@@ -103,9 +103,9 @@ impl PushFailure {
     }
 
     /// The peer's own reason, if it gave one.
-    pub(super) fn rejection(self) -> Option<Rejection> {
+    pub(super) fn rejection(&self) -> Option<Rejection> {
         match self {
-            Self::Rejected(rejection) => Some(rejection),
+            Self::Rejected(rejection) => Some(rejection.clone()),
             _ => None,
         }
     }

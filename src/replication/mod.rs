@@ -6,8 +6,8 @@
 //! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes the writes of ordered databases, and
 //! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
 //! signed ([`crate::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
-//! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, one push or chunk at
-//! a time, and reports how each went. docs/internals/protocol.md describes the messages.
+//! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, several at once on a long
+//! link, and reports how each went. docs/internals/protocol.md describes the messages.
 //!
 //! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
 //! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.

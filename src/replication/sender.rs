@@ -1,12 +1,16 @@
 //! A sender: carries out the replica's orders for one peer.
+//!
+//! Several pushes may be under way, each on its own connection. The sender reports their outcomes in the order in which
+//! they began. It begins no push while those under way have the bytes of a full batch, and a chunk travels alone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{Instrument, Span};
 
 use super::SenderOptions;
@@ -30,7 +34,9 @@ const MAX_COPIED_BYTES: usize = 1 << 20;
 pub(super) struct Sender {
     link: LinkId,
     url: Arc<str>,
-    transport: Transport,
+    transport: Arc<Transport>,
+    /// The oldest is first.
+    under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
     full: BatchLimit,
@@ -53,6 +59,17 @@ struct EncodedPush {
     ops: Vec<OpRange>,
 }
 
+/// A push whose outcome is not reported yet.
+struct OpenPush {
+    expected: Option<NodeId>,
+    wanted: Vec<OpRange>,
+    carried: Vec<OpRange>,
+    bytes: usize,
+    span: Span,
+    /// Has one task, which ends when the push is dropped.
+    exchange: JoinSet<Result<PushAnswer, PushFailure>>,
+}
+
 impl Sender {
     pub(super) fn new(
         link: LinkId,
@@ -68,7 +85,8 @@ impl Sender {
         Self {
             link,
             url,
-            transport,
+            transport: Arc::new(transport),
+            under_way: VecDeque::new(),
             handle,
             observer,
             full,
@@ -81,22 +99,57 @@ impl Sender {
         }
     }
 
-    /// Carries out orders, one after the other, until the node has ended.
+    /// Carries out orders until the node has ended.
     pub(super) async fn run(mut self, mut orders: mpsc::Receiver<SendOrder>) {
         loop {
-            let order = match &self.transfer {
-                None => orders.recv().await,
-                // The peer may be away, and nothing else would end the transfer.
-                Some(_) => match timeout(MAX_IDLE, orders.recv()).await {
-                    Ok(order) => order,
-                    Err(_) => {
-                        self.give_up("the transfer was idle for too long");
-                        continue;
-                    }
+            let has_room = self.under_way.iter().map(|push| push.bytes).sum::<usize>() < self.limit.bytes;
+            let has_transfer = self.transfer.is_some();
+            tokio::select! {
+                biased;
+                Some(outcome) = self.oldest_outcome() => self.end_oldest(outcome, &mut orders),
+                order = orders.recv(), if has_room => match order {
+                    Some(order) => self.carry_out(order).await,
+                    None => return,
                 },
-            };
-            let Some(order) = order else { return };
-            self.carry_out(order).await;
+                // The peer may be away, and nothing else would end the transfer.
+                () = sleep(MAX_IDLE), if has_transfer => self.give_up("the transfer was idle for too long"),
+            }
+        }
+    }
+
+    /// Waits for the oldest push; `None` if there is none.
+    async fn oldest_outcome(&mut self) -> Option<Result<PushAnswer, PushFailure>> {
+        let ended = self.under_way.front_mut()?.exchange.join_next().await?;
+        Some(ended.unwrap_or_else(|error| Err(PushFailure::Unreadable(error.to_string()))))
+    }
+
+    /// Reports the outcome of the oldest push. If it failed, all later orders fail with it: the peer could not deliver
+    /// their ops, and the replica tries again only when they have ended.
+    fn end_oldest(&mut self, outcome: Result<PushAnswer, PushFailure>, orders: &mut mpsc::Receiver<SendOrder>) {
+        let Some(push) = self.under_way.pop_front() else { return };
+        if !push.carried.is_empty() {
+            self.adapt(outcome.as_ref().err());
+        }
+        match outcome {
+            Ok(answer) => {
+                let carried = push.carried.iter().map(|range| range.origin.dot(range.last)).collect();
+                self.record_attempt(push.expected, push.carried, Ok(&answer), push.span);
+                self.handle.answered(self.link, carried, answer);
+            }
+            Err(failure) => {
+                if let PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _) = failure {
+                    self.oversized = push.carried.first().map(|range| range.origin.dot(range.last));
+                }
+                // These are taken first, because the replica's next attempt must not be among them.
+                let not_begun = std::iter::from_fn(|| orders.try_recv().ok()).count();
+                for push in std::iter::once(push).chain(std::mem::take(&mut self.under_way)) {
+                    // A failed attempt without ops is reported with the ops that wait for the peer.
+                    let about = if push.carried.is_empty() { push.wanted } else { push.carried };
+                    self.record_attempt(push.expected, about, Err(&failure), push.span);
+                    self.handle.send_failed(self.link, failure.rejection());
+                }
+                (0..not_begun).for_each(|_| self.handle.send_failed(self.link, None));
+            }
         }
     }
 
@@ -115,7 +168,9 @@ impl Sender {
         }
         match order.push.to {
             // A peer that said what it lacks also said its id.
-            Some(peer) if order.state && self.wait_for_turn().await => self.chunk(peer, order).await,
+            Some(peer) if order.state && self.under_way.is_empty() && self.wait_for_turn().await => {
+                self.chunk(peer, order).await
+            }
             _ => self.push(order).await,
         }
     }
@@ -136,31 +191,24 @@ impl Sender {
         is_turn
     }
 
-    /// Sends a push, with or without ops. If a chunk may not be sent yet, a push without ops goes instead.
+    /// Begins a push, with or without ops. If a chunk may not be sent yet, a push without ops goes instead.
     async fn push(&mut self, order: SendOrder) {
         let SendOrder { push, ops: wanted, probe, state, .. } = order;
         let expected = push.to;
         let (batch, span) = self.batch(push, wanted.clone(), probe || state).await;
-        // A failed attempt without ops is reported with the ops that wait for the peer.
-        let (about, carried, outcome) = match batch {
-            Err(failure) => (wanted, Vec::new(), Err(failure)),
-            Ok(EncodedPush { body, ops }) => {
-                let outcome = self.transport.push(body).instrument(span.clone()).await;
-                if !ops.is_empty() {
-                    self.adapt(outcome.as_ref().err());
-                }
-                if let Err(PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _)) = outcome {
-                    self.oversized = ops.first().map(|range| range.origin.dot(range.last));
-                }
-                let about = if ops.is_empty() && outcome.is_err() { wanted } else { ops.clone() };
-                (about, ops.iter().map(|range| range.origin.dot(range.last)).collect(), outcome)
+        let (bytes, carried) = batch.as_ref().map_or((0, Vec::new()), |batch| (batch.body.len(), batch.ops.clone()));
+        let (transport, handle, link) = (self.transport.clone(), self.handle.clone(), self.link);
+        let send = async move {
+            let began = Instant::now();
+            let answer = transport.push(batch?.body).await?;
+            if probe {
+                handle.note_round_trip(link, began.elapsed());
             }
+            Ok(answer)
         };
-        self.record_attempt(expected, about, outcome.as_ref(), span);
-        match outcome {
-            Ok(answer) => self.handle.answered(self.link, carried, answer),
-            Err(failure) => self.handle.send_failed(self.link, failure.rejection()),
-        }
+        let mut exchange = JoinSet::new();
+        exchange.spawn(send.instrument(span.clone()));
+        self.under_way.push_back(OpenPush { expected, wanted, carried, bytes, span, exchange });
     }
 
     /// Sends the next chunk of this node's state.

@@ -87,7 +87,12 @@ pub enum Input {
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
-    /// Time passed. Needed when something is [due](super::Replica::due), at most [`TICK_MS`](super::TICK_MS) later.
+    /// A peer answered a digest after so long. Unlike [`Input::Answered`], this does not wait for earlier orders. A link
+    /// without such samples has one order at a time.
+    RoundTrip { link: LinkId, took_ms: u64 },
+    /// A request waits for a peer's next statement. The peer gets a digest as soon as the link allows, unless it gets ops.
+    Ask { link: LinkId },
+    /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,
     /// Do a part of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
     Resume,
@@ -105,8 +110,9 @@ pub enum Effect {
     /// Answer a peer's push.
     Pushed { request: RequestId, outcome: Result<PushAnswer, Rejection> },
     /// Send a push to a peer, with ops from the log or a chunk of the state. Then feed exactly one of
-    /// [`Input::Answered`], [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. Until then, nothing more is sent
-    /// to that peer.
+    /// [`Input::Answered`], [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. A link may have
+    /// [several orders](super::ReplicaOptions::max_in_flight) at once. Their pushes may overtake each other, but their
+    /// outcomes must be fed in the order of the effects.
     Send(SendOrder),
     /// An op became visible on this node.
     Visible(Visible),

@@ -1,6 +1,6 @@
 //! The link to one peer: it tracks the peer's progress, and decides what to send and when.
 //!
-//! A link has no queue, and at most one message in flight. When the link is free, the replica compares its own version
+//! A link has no queue. When its [window](super::window) has room for a message, the replica compares its own version
 //! vector with the peer's newest statement. It sends the missing ops from the log, or a chunk of a state transfer if
 //! the log no longer has them. If nothing is missing, it sends a digest from time to time.
 //!
@@ -13,7 +13,8 @@ use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, 
 use super::message::{Echo, Push, PushAnswer, Rejection, Statement};
 use super::peer_progress::{self, PeerProgress};
 use super::state_transfer::TRANSFER_RETRY_MS;
-use super::{Replica, ReplicaOptions};
+use super::window::{InFlight, PushPayload, SendWindow};
+use super::{Replica, ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
 
 /// The longest and the first pause between attempts to reach a peer.
@@ -46,11 +47,9 @@ pub(super) struct Link {
     old_boots: VecDeque<u64>,
     /// Ops that the peer took but its newest statement does not include.
     sent: BTreeMap<Origin, SentOps>,
-    in_flight: bool,
-    /// Whether the message in flight was meant to carry ops.
-    with_ops: bool,
-    /// Whether the message in flight is a chunk of a state transfer.
-    with_state: bool,
+    window: SendWindow,
+    /// Whether a request waits for a new statement of the peer.
+    is_asked: bool,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
     pub(super) refusals: u32,
@@ -155,6 +154,7 @@ impl Link {
             if self.old_boots.len() > MAX_OLD_BOOTS {
                 self.old_boots.pop_front();
             }
+            self.window.fall_back();
             self.sent.clear();
             self.lags.clear();
             self.forward.clear();
@@ -180,6 +180,7 @@ impl Link {
             let is_due = |sent: &SentOps| now.since(sent.since) >= RESEND_AFTER_MS;
             if stuck_ms >= RESEND_AFTER_MS && self.sent.get(&range.origin).is_some_and(is_due) {
                 self.sent.remove(&range.origin);
+                self.window.fall_back();
             }
         }
     }
@@ -202,21 +203,35 @@ impl Link {
     fn unsent(&self, wanted: Vec<OpRange>) -> Vec<OpRange> {
         let rest = wanted.into_iter().map(|range| {
             let sent = self.sent.get(&range.origin).map_or(0, |sent| sent.last);
+            let sent = sent.max(self.window.last_ordered(range.origin));
             OpRange { first: range.first.max(sent + 1), ..range }
         });
         rest.filter(|range| range.count() > 0).collect()
     }
 
-    pub(super) fn due(&self) -> MonoMs {
-        self.due
+    /// Returns when the link needs a tick. Only the spacing of pushes needs an exact one.
+    pub(super) fn due(&self) -> Option<MonoMs> {
+        let step_ms = if self.window.is_empty() { TICK_MS } else { 1 };
+        (self.due < NEVER).then(|| MonoMs(self.due.0.next_multiple_of(step_ms)))
     }
 
     fn make_due(&mut self) {
         self.due = MonoMs(0);
     }
 
-    fn note_push(&mut self, took_ops: bool) {
-        if std::mem::take(&mut self.with_ops) {
+    /// Decides what follows the messages in flight, at `opens_at` or later.
+    fn next_in_window(&self, now: MonoMs, opens_at: MonoMs, ops: Vec<OpRange>) -> LinkAction {
+        let sample_at = self.window.sample_at();
+        let send_at = if ops.is_empty() && !self.is_asked { opens_at.max(sample_at) } else { opens_at };
+        if now < send_at {
+            return LinkAction::Wait(send_at);
+        }
+        // Without digests, a busy link to a slow disk could count as long for ever.
+        LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
+    }
+
+    fn note_push(&mut self, message: &InFlight, took_ops: bool) {
+        if message.payload == PushPayload::Ops && !message.follows_gap {
             self.refusals = if took_ops { 0 } else { self.refusals.saturating_add(1) };
         }
     }
@@ -232,7 +247,7 @@ impl Link {
 #[cfg(test)]
 impl Replica {
     pub(super) fn is_under_way(&self, id: LinkId) -> bool {
-        self.links[id.0].in_flight
+        !self.links[id.0].window.is_empty()
     }
 }
 
@@ -252,14 +267,27 @@ impl Replica {
         self.links.iter_mut().for_each(Link::make_due);
     }
 
+    pub(super) fn note_round_trip(&mut self, id: LinkId, took_ms: u64) {
+        let Some(link) = self.links.get_mut(id.0) else { return };
+        link.window.add_sample(took_ms);
+        link.make_due();
+    }
+
+    pub(super) fn ask(&mut self, id: LinkId) {
+        let Some(link) = self.links.get_mut(id.0) else { return };
+        link.is_asked = true;
+        link.make_due();
+    }
+
     /// Sends every peer what it should get now. Runs after every input, so links that are not due must cost next to
     /// nothing.
     pub(super) fn offer_all(&mut self, now: Now, effects: &mut Vec<Effect>) {
         for index in 0..self.links.len() {
             let id = LinkId(index);
-            if self.links[index].due <= now.mono {
+            while self.links[index].due <= now.mono {
                 self.offer(id, now, effects);
-            } else if cfg!(debug_assertions) {
+            }
+            if cfg!(debug_assertions) {
                 let next = self.next(id, now.mono);
                 assert!(matches!(next, LinkAction::Wait(_)), "not found due: {:?}", self.links[index]);
             }
@@ -268,9 +296,7 @@ impl Replica {
 
     fn next(&mut self, id: LinkId, now: MonoMs) -> LinkAction {
         let link = &mut self.links[id.0];
-        if link.in_flight {
-            return LinkAction::Wait(NEVER);
-        }
+        let Some(opens_at) = link.window.opens_at(self.options.max_in_flight) else { return LinkAction::Wait(NEVER) };
         if now < link.retry_at {
             return LinkAction::Wait(link.retry_at);
         }
@@ -285,12 +311,20 @@ impl Replica {
         let state_at = if link.supports_state_transfer() && !self.wants_state { link.state_at } else { NEVER };
         let is_trimmed = peer_progress::is_trimmed(&wanted, &self.floor, &self.ancestry);
         let needs_state = is_trimmed || link.wants_state();
+        if !link.window.is_empty() {
+            // A chunk travels alone.
+            return if needs_state {
+                LinkAction::Wait(NEVER)
+            } else {
+                link.next_in_window(now, opens_at, link.unsent(wanted))
+            };
+        }
         if needs_state && state_at <= now {
             return LinkAction::State(wanted);
         }
         // The peer could not deliver ops that follow trimmed ones.
         let ops = if is_trimmed { Vec::new() } else { link.unsent(wanted) };
-        if !ops.is_empty() || digest_at <= now {
+        if !ops.is_empty() || link.is_asked || digest_at <= now {
             return LinkAction::Send(ops);
         }
         LinkAction::Wait(if needs_state { state_at.min(digest_at) } else { digest_at })
@@ -319,9 +353,13 @@ impl Replica {
         let sender = self.statement();
         let link = &mut self.links[id.0];
         let probe = link.failures > 0 || (ops.is_empty() && !state);
-        link.in_flight = true;
-        link.due = NEVER;
-        (link.with_ops, link.with_state) = (!probe && !state, state);
+        let payload = match (state, probe) {
+            (true, _) => PushPayload::Chunk,
+            (false, true) => PushPayload::Digest,
+            (false, false) => PushPayload::Ops,
+        };
+        link.window.send(now.mono, payload, ops.clone(), link.failures);
+        link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);
         link.last_sent = Some(now.mono);
         let push =
@@ -346,20 +384,21 @@ impl Replica {
             return;
         }
         link.node = Some(node);
-        if let Some(sent) = link.last_sent {
-            self.horizons[id.0].answered(sent, &answer.receiver, &self.applied, &self.ancestry);
-            if let Some(wall) = answer.receiver.clock {
-                self.cluster_clock.read_answer(id, wall, sent, now.mono);
-            }
+        let message = link.window.answered(now.mono, carried);
+        self.horizons[id.0].answered(message.sent, &answer.receiver, &self.applied, &self.ancestry);
+        if let Some(wall) = answer.receiver.clock {
+            self.cluster_clock.read_answer(id, wall, message.sent, now.mono);
         }
         self.ended(id, 0);
         let link = &mut self.links[id.0];
-        link.note_push(!carried.is_empty());
+        link.note_push(&message, !carried.is_empty());
         // A peer may answer digests but take no ops, so the answer to a digest does not end the pauses.
         link.retry_at = MonoMs(now.mono.0 + pause_ms(link.refusals));
-        for dot in carried {
-            let sent = link.sent.entry(dot.origin).or_insert(SentOps { last: 0, since: now.mono });
-            sent.last = dot.counter.max(sent.last);
+        if !message.follows_gap {
+            for dot in carried {
+                let sent = link.sent.entry(dot.origin).or_insert(SentOps { last: 0, since: now.mono });
+                sent.last = dot.counter.max(sent.last);
+            }
         }
         if answer.redundant > 0 {
             // Another node also brings these ops to the peer.
@@ -372,6 +411,7 @@ impl Replica {
             // The peer's buffer was full. Send everything again, missing ops first: at once, or after a pause if that
             // did not help.
             link.sent.clear();
+            link.window.fall_back();
             if answer.missing.iter().all(|dot| link.forward.contains(&dot.origin)) {
                 link.retry_at = MonoMs(now.mono.0 + FIRST_RETRY_MS);
             }
@@ -397,11 +437,12 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let random = self.random.next();
-        let Some(link) = self.links.get(id.0) else { return };
-        self.ended(id, link.failures.saturating_add(1));
+        let Some(link) = self.links.get_mut(id.0) else { return };
+        let message = link.window.failed();
+        self.ended(id, message.failures.saturating_add(1));
         let link = &mut self.links[id.0];
-        link.note_push(false);
-        if std::mem::take(&mut link.with_state) {
+        link.note_push(&message, false);
+        if message.payload == PushPayload::Chunk {
             link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
         link.sent.clear();
@@ -414,17 +455,16 @@ impl Replica {
             link.forward.clear();
         }
         // A single quick failure may be due to a stale connection.
-        let silent = link.last_sent.is_some_and(|last_sent| now.mono.since(last_sent) >= SILENT_MS);
+        let silent = now.mono.since(message.sent) >= SILENT_MS;
         if (link.failures >= 2 || silent) && link.away.is_none() {
             link.away = Some(now);
             effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Away });
         }
     }
 
-    /// The message in flight was answered or failed. `failures` counts failures in a row.
+    /// A message was answered or failed. `failures` counts failures in a row.
     fn ended(&mut self, id: LinkId, failures: u32) {
         let link = &mut self.links[id.0];
-        link.in_flight = false;
         link.make_due();
         let before = std::mem::replace(&mut link.failures, failures);
         if (before == 0) != (failures == 0) {

@@ -35,7 +35,7 @@
 //! state with the peer's newest statement. A new statement *replaces* the previous one. The two are never merged,
 //! because a node that was restored from a backup has fewer ops than before.
 //!
-//! This node offers its own ops at once, with at most one push in flight to each peer. It forwards another node's ops
+//! This node offers its own ops at once, as far as the link's [`window`] allows. It forwards another node's ops
 //! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
 //!
 //! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
@@ -106,6 +106,7 @@ mod staging;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod window;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -126,6 +127,7 @@ pub use overlay::{StagedRecords, StagedState};
 pub use protocol::Protocol;
 pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
+pub use window::MAX_IN_FLIGHT;
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
@@ -145,9 +147,12 @@ use receive::PendingAnswer;
 use removal::PeerHorizon;
 use staging::Staged;
 
-/// How many milliseconds after [`Replica::due`] an [`Input::Tick`] may come. This lets one tick serve everything that
-/// is due at about the same time.
+/// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
+/// the same time.
 pub const TICK_MS: u64 = 25;
+
+/// The links of a node share so many messages in flight, because each needs a connection.
+const MAX_IN_FLIGHT_OF_NODE: usize = 128;
 
 /// Every node takes an op of this size, in all releases and with all settings.
 pub const COMMON_OP_BYTES: usize = 63 << 20;
@@ -180,6 +185,8 @@ pub struct ReplicaOptions {
     pub max_waiting_bytes: usize,
     /// The memory of the [dot cache](dot_cache).
     pub dot_cache_bytes: u64,
+    /// The most messages in flight on a [long link](window): 1 to [`MAX_IN_FLIGHT`].
+    pub max_in_flight: usize,
     /// This node forwards another node's ops to a peer that made no progress on them for this long.
     pub forward_after_ms: u64,
     /// The age of a peer's statement at which a digest asks for a new one.
@@ -197,6 +204,7 @@ impl ReplicaOptions {
         Self {
             cluster: cluster.into(),
             node,
+            max_in_flight: (MAX_IN_FLIGHT_OF_NODE / peers.len().max(1)).clamp(1, MAX_IN_FLIGHT),
             peers,
             removed: BTreeSet::new(),
             max_siblings: 64,
@@ -354,6 +362,8 @@ impl Replica {
                 self.wants_state = wants;
                 self.make_all_links_due();
             }
+            Input::RoundTrip { link, took_ms } => self.note_round_trip(link, took_ms),
+            Input::Ask { link } => self.ask(link),
             Input::Tick => {}
             Input::Resume => self.resume(now, states, &mut effects),
         }
@@ -386,8 +396,7 @@ impl Replica {
 
     /// Returns when the replica needs an [`Input::Tick`], unless another input comes first. `None`: it needs none.
     pub fn due(&self) -> Option<MonoMs> {
-        let due = self.links.iter().map(Link::due).chain(self.duplicate_ids.due()).min();
-        due.filter(|due| *due < link::NEVER)
+        self.links.iter().filter_map(Link::due).chain(self.duplicate_ids.due()).min()
     }
 
     /// Returns what storage persists together with the last staged op.

@@ -58,7 +58,7 @@ pub(in crate::redis) async fn wait_for_peers(node: &NodeHandle, session: &Client
     if session.is_authenticated
         && let Ok((wanted, timeout)) = wait_arguments(words.skip(1))
     {
-        node.until(timeout, |view| NodeHandle::peers_with(view, session.last_write) as i64 >= wanted).await;
+        node.until_peers_have(session.last_write, usize::try_from(wanted).unwrap_or(0), timeout).await;
     }
 }
 

@@ -8,3 +8,4 @@ mod node;
 mod state;
 mod traces;
 mod ways;
+mod window;

@@ -89,6 +89,9 @@ pub const EXPECTED: &[&str] = &[
     "read only",
     "siblings shown",
     // Rare paths of the replica.
+    "several pushes in flight",
+    "push follows a gap",
+    "push failed before others in flight",
     "ops forwarded",
     "op waited in the buffer",
     "op refused: buffer full",

@@ -8,6 +8,7 @@ use causeway_protocol::types::MinProtocol;
 use fastrand::Rng;
 
 use crate::Micros;
+use crate::network::OpenAttempt;
 use crate::schedule::Settings;
 use crate::volume::{Commit, Volume};
 use crate::world::WorldEvent;
@@ -84,8 +85,10 @@ pub struct Process {
     pub held_back: VecDeque<WorldEvent>,
     /// When to check next whether the log can be trimmed.
     pub next_trim: Micros,
-    /// For each link, the attempt under way.
-    pub tries: Vec<Option<u64>>,
+    /// For each link, the attempts whose outcome the replica has not got, the oldest first.
+    pub tries: Vec<VecDeque<OpenAttempt>>,
+    /// When its replica gets a tick between the regular ones.
+    pub extra_tick: Option<MonoMs>,
     /// Client requests that wait until the node includes their context.
     pub waiting: Vec<usize>,
     /// The largest number of ops seen in its delivery buffer.
@@ -123,7 +126,7 @@ impl Machine {
         self.boots += 1;
         let boot = (index as u64 + 1) << 32 | self.boots;
         let peers: Vec<_> = peers(self.node, settings.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-        let (tries, outgoing) = (vec![None; peers.len()], peers.iter().map(|_| None).collect());
+        let (tries, outgoing) = (vec![VecDeque::new(); peers.len()], peers.iter().map(|_| None).collect());
         let mut options = ReplicaOptions::new("simulated", self.node, peers);
         options.max_waiting_ops = settings.waiting_ops;
         options.max_siblings = settings.siblings;
@@ -131,6 +134,10 @@ impl Machine {
         let seed = Seed { boot, random: self.rng.u64(..) };
         // The cache hides many reads of the store, so only some processes have it.
         options.dot_cache_bytes = (seed.random % 2) << 18;
+        // Few schedules would fill the whole window.
+        if seed.random.is_multiple_of(3) {
+            options.max_in_flight = 3;
+        }
         let mut replica = Replica::new(options, seed, self.volume.recover());
         if settings.is_extended {
             replica.set_writable(MinProtocol::V3);
@@ -151,6 +158,7 @@ impl Machine {
             held_back: VecDeque::new(),
             next_trim: 0,
             tries,
+            extra_tick: None,
             waiting: Vec::new(),
             most_waiting: 0,
             clocks_heard: BTreeSet::from([self.node]),

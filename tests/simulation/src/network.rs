@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use causeway_protocol::causality::Dot;
-use causeway_protocol::replica::LinkId;
+use causeway_protocol::replica::{Input, LinkId};
 use causeway_protocol::types::Address;
 use fastrand::Rng;
 
@@ -30,6 +30,14 @@ pub struct Packet {
     pub carried: Vec<Dot>,
     pub kind: Kind,
     pub bytes: Arc<[u8]>,
+}
+
+/// A message as its sender sees it.
+#[derive(Clone)]
+pub struct OpenAttempt {
+    pub packet: Packet,
+    /// An outcome waits for those of the earlier attempts.
+    pub outcome: Option<Input>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

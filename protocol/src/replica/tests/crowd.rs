@@ -115,9 +115,9 @@ fn silent_peers_use_no_digest_budget() {
 #[test]
 fn time_alone_changes_nothing_before_the_replica_is_due() {
     let mut crowd = Crowd::of(3);
-    for _ in 0..20_000 {
+    for _ in 0..20_000 / TICK_MS {
         crowd.peers[2].answers = crowd.single.now_ms % 3_000 < 2_000;
         let due = crowd.single.replica.due().unwrap();
-        assert_eq!(crowd.tick(1), due.0 <= crowd.single.now_ms, "at {} ms", crowd.single.now_ms);
+        assert_eq!(crowd.tick(TICK_MS), due.0 <= crowd.single.now_ms, "at {} ms", crowd.single.now_ms);
     }
 }

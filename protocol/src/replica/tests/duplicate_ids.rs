@@ -125,6 +125,7 @@ fn a_node_that_reaches_itself_is_no_duplicate() {
         let answered = Input::Answered { link: LinkId(0), carried: Vec::new(), answer };
         drop(replica.handle(at(1_010), answered, &no_keys()));
         assert!(replica.view().duplicate_ids.is_empty());
+        drop(replica.handle(at(1_500), Input::Tick, &no_keys()));
         drop(replica.handle(at(1_500), Input::SendFailed { link: LinkId(0), rejection: None }, &no_keys()));
         push = send(replica.handle(at(2_500), Input::Tick, &no_keys()));
     }

@@ -13,4 +13,5 @@ mod messages;
 mod random;
 mod restarts;
 mod script;
+mod window;
 mod world;

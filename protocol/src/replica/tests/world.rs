@@ -178,7 +178,7 @@ impl World {
             self.messages.iter().filter(|message| message.ends().0 == id || message.ends().1 == id).cloned().collect();
         self.messages.retain(|message| message.ends().0 != id && message.ends().1 != id);
         self.open.retain(|_, (sender, _, _)| *sender != id);
-        for message in lost {
+        for message in lost.into_iter().filter(|message| message.sender().0 != id) {
             self.lose(message);
         }
         self.fail_unanswered();

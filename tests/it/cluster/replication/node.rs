@@ -40,6 +40,7 @@ pub(super) struct Setup {
     pub(super) spans_delay: Duration,
     pub(super) senders: SenderOptions,
     pub(super) min_free_bytes: u64,
+    pub(super) digest_interval_ms: u64,
 }
 
 pub(super) struct Node {
@@ -137,7 +138,10 @@ impl Setup {
     fn start_on(&self, storage: Arc<dyn Storage>, recovered: Recovered, observer: Arc<dyn Observer>) -> RunningNode {
         let peers = self.peers.iter().map(|(id, _)| id.map(NodeId)).collect();
         let options = NodeOptions {
-            replica: ReplicaOptions::new(self.cluster, NodeId(self.id), peers),
+            replica: ReplicaOptions {
+                digest_interval_ms: self.digest_interval_ms,
+                ..ReplicaOptions::new(self.cluster, NodeId(self.id), peers)
+            },
             seed: Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() },
             admission: AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) },
             addresses: vec![],
@@ -275,6 +279,7 @@ impl Plan {
                 spans_delay: Duration::from_millis(50),
                 senders: SenderOptions::default(),
                 min_free_bytes: 0,
+                digest_interval_ms: 500,
             });
         }
         Self { setups, ways, _directory: directory }

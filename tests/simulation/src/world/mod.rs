@@ -42,6 +42,8 @@ const SLOW_COMMIT: Micros = 400_000;
 pub enum WorldEvent {
     Step(usize),
     Tick(usize, u64),
+    /// A push is due between two regular ticks.
+    ExtraTick(usize, u64),
     /// The disk has finished a commit.
     Synced(usize, u64),
     /// The process learns the result of the commit.
@@ -201,6 +203,7 @@ impl World {
         match event {
             WorldEvent::Step(_) => unreachable!("taken by `run`, which has the schedule"),
             WorldEvent::Tick(machine, boot) if self.runs(machine, boot) => self.tick(machine, boot),
+            WorldEvent::ExtraTick(machine, boot) if self.runs(machine, boot) => self.feed(machine, Input::Tick),
             WorldEvent::Synced(machine, boot) if self.runs(machine, boot) => self.synced(machine, boot),
             WorldEvent::Committed(machine, boot, outcome) if self.runs(machine, boot) => {
                 self.committed(machine, outcome);
@@ -217,7 +220,7 @@ impl World {
             WorldEvent::RemoveExpired(machine, boot, keys) if self.runs(machine, boot) => {
                 self.remove_expired(machine, boot, keys);
             }
-            WorldEvent::FindExpired(..) | WorldEvent::RemoveExpired(..) => {}
+            WorldEvent::ExtraTick(..) | WorldEvent::FindExpired(..) | WorldEvent::RemoveExpired(..) => {}
             WorldEvent::Tick(..) | WorldEvent::Synced(..) | WorldEvent::Committed(..) | WorldEvent::Trimmed(..) => {}
             WorldEvent::ChunkWritten(..) | WorldEvent::Switched(..) | WorldEvent::Installed(..) => {}
             WorldEvent::Fault(fault) => self.fault(&fault),
@@ -238,6 +241,7 @@ impl World {
     fn concerned(&self, event: &WorldEvent) -> Option<usize> {
         match event {
             WorldEvent::Tick(machine, _)
+            | WorldEvent::ExtraTick(machine, _)
             | WorldEvent::Synced(machine, _)
             | WorldEvent::Committed(machine, ..)
             | WorldEvent::Trimmed(machine, ..)
@@ -300,6 +304,7 @@ impl World {
         for effect in effects {
             self.carry_out(machine, effect);
         }
+        self.plan_extra_tick(machine, now.mono);
         self.commit(machine);
     }
 

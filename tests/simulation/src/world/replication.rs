@@ -1,17 +1,19 @@
 //! Messages between replicas: sends pushes, delivers them, and returns the answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Origin};
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::format::{message, state_transfer};
-use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection, RequestId, SendOrder};
+use causeway_protocol::replica::{
+    Input, LinkId, MonoMs, OpRange, PushAnswer, Rejection, RequestId, SendOrder, TICK_MS,
+};
 
 use super::state_transfer::PendingPush;
 use super::{World, WorldEvent};
 use crate::Micros;
-use crate::network::{Kind, Packet};
+use crate::network::{Kind, OpenAttempt, Packet};
 use crate::recorder::{short_dots, short_ranges};
 
 /// How long a sender waits for an answer.
@@ -34,6 +36,9 @@ impl World {
         if carried.keys().any(|origin| origin.node != own) {
             self.record.coverage.count("ops forwarded");
         }
+        if !probe && !state {
+            self.check_order(machine, link, &ops);
+        }
         let bytes: Vec<&[u8]> = stored.iter().map(|(_, bytes)| &**bytes).collect();
         let bytes = message::encode_push(&push, &bytes).into();
         let carried: Vec<Dot> = carried.into_iter().map(|(origin, counter)| origin.dot(counter)).collect();
@@ -46,15 +51,39 @@ impl World {
         self.post(machine, link, Kind::Push, carried, bytes);
     }
 
+    /// Checks an order of ops against the pushes in flight.
+    fn check_order(&mut self, machine: usize, link: LinkId, ops: &[OpRange]) {
+        let process = self.machines[machine].process.as_ref().expect("its replica just spoke");
+        for range in ops {
+            let mut in_flight = process.tries[link.0].iter().rev().flat_map(|attempt| &attempt.packet.carried);
+            let Some(last) = in_flight.find(|dot| dot.origin == range.origin) else { continue };
+            assert!(last.counter < range.first, "node{machine} sends ops again while they are in flight");
+            self.record.coverage.count("several pushes in flight");
+            self.record.coverage.count_if(last.counter + 1 < range.first, "push follows a gap");
+        }
+    }
+
+    pub(super) fn plan_extra_tick(&mut self, machine: usize, now: MonoMs) {
+        let Some(process) = self.machines[machine].process.as_mut() else { return };
+        let Some(due) = process.replica.due() else { return };
+        if due.since(now) < TICK_MS && !due.0.is_multiple_of(TICK_MS) && process.extra_tick.replace(due) != Some(due) {
+            let boot = process.boot;
+            self.after(due.since(now) * 1_000, WorldEvent::ExtraTick(machine, boot));
+        }
+    }
+
     /// Sends a message to the machine at a link's address.
     pub(super) fn post(&mut self, machine: usize, link: LinkId, kind: Kind, carried: Vec<Dot>, bytes: Arc<[u8]>) {
         self.next_try += 1;
         let (number, sent_ms) = (self.next_try, self.machines[machine].true_ms(self.now));
         let to = self.address(machine, link);
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-        process.tries[link.0] = Some(number);
         let is_digest = kind == Kind::Push && carried.is_empty();
         let packet = Packet { sender: (machine, process.boot), link, number, sent_ms, carried, kind, bytes };
+        let tries = &mut process.tries[link.0];
+        tries.push_back(OpenAttempt { packet: packet.clone(), outcome: None });
+        let has_chunk = tries.iter().any(|attempt| attempt.packet.kind != Kind::Push);
+        assert!(!has_chunk || tries.len() == 1, "a chunk of node{machine} does not travel alone");
         self.after(GIVE_UP, WorldEvent::GiveUp(packet.clone()));
         if !is_digest {
             self.network.remember(to, packet.kind.clone(), packet.bytes.clone());
@@ -155,7 +184,7 @@ impl World {
 
     pub(super) fn answer_arrives(&mut self, packet: &Packet, answer: Option<Vec<u8>>) {
         let link = packet.link;
-        if !self.ends_try(packet) {
+        if !self.is_awaited(packet) {
             return;
         }
         let input = match (answer.as_deref().and_then(<[u8]>::split_first), &packet.kind) {
@@ -183,35 +212,53 @@ impl World {
             Input::SendFailed { rejection: Some(why), .. } => format!("node{} is refused: {why}", packet.sender.0),
             _ => format!("node{} finds nobody there", packet.sender.0),
         });
-        if let Input::Answered { answer, .. } = &input
-            && self.settings.is_extended
-        {
-            self.note_clock_heard(packet, answer.receiver.node);
+        if matches!(input, Input::Answered { .. }) && packet.carried.is_empty() {
+            let took_ms = self.machines[packet.sender.0].true_ms(self.now) - packet.sent_ms;
+            self.feed(packet.sender.0, Input::RoundTrip { link, took_ms });
         }
-        self.feed(packet.sender.0, input);
+        self.end_try(packet, input);
     }
 
     pub(super) fn give_up(&mut self, packet: &Packet) {
-        if self.ends_try(packet) {
+        if self.is_awaited(packet) {
             self.record.say(self.now, || format!("node{} gives up a push", packet.sender.0));
             self.chunk_lost(packet);
-            self.feed(packet.sender.0, Input::SendFailed { link: packet.link, rejection: None });
+            self.end_try(packet, Input::SendFailed { link: packet.link, rejection: None });
         }
     }
 
-    /// Ends an attempt. Returns false if it was no longer the one under way.
-    fn ends_try(&mut self, packet: &Packet) -> bool {
+    /// Returns the open attempts on a packet's link, unless its sender has ended.
+    fn tries_of(&mut self, packet: &Packet) -> Option<&mut VecDeque<OpenAttempt>> {
         let (machine, boot) = packet.sender;
-        let Some(process) = self.machines[machine].process.as_mut().filter(|process| process.boot == boot) else {
-            return false;
-        };
-        let under_way = &mut process.tries[packet.link.0];
-        let ends = *under_way == Some(packet.number);
-        if ends {
-            *under_way = None;
-        } else if under_way.is_some_and(|newer| newer > packet.number) {
-            self.record.coverage.count("message overtaken");
+        let process = self.machines[machine].process.as_mut().filter(|process| process.boot == boot)?;
+        Some(&mut process.tries[packet.link.0])
+    }
+
+    /// Whether the sender still waits for the outcome of this attempt.
+    fn is_awaited(&mut self, packet: &Packet) -> bool {
+        let Some(tries) = self.tries_of(packet) else { return false };
+        tries.iter().any(|attempt| attempt.packet.number == packet.number && attempt.outcome.is_none())
+    }
+
+    /// Notes an outcome, and gives the replica those whose turn has come.
+    fn end_try(&mut self, packet: &Packet, outcome: Input) {
+        let Some(tries) = self.tries_of(packet) else { return };
+        let place = tries.iter().position(|attempt| attempt.packet.number == packet.number).expect("it is awaited");
+        let is_failure = matches!(outcome, Input::SendFailed { .. });
+        let has_followers = place + 1 < tries.len();
+        tries[place].outcome = Some(outcome);
+        self.record.coverage.count_if(place > 0 && !is_failure, "message overtaken");
+        self.record.coverage.count_if(is_failure && has_followers, "push failed before others in flight");
+        while let Some(tries) = self.tries_of(packet)
+            && let Some(input) = tries.front_mut().and_then(|oldest| oldest.outcome.take())
+            && let Some(oldest) = tries.pop_front()
+        {
+            if let Input::Answered { answer, .. } = &input
+                && self.settings.is_extended
+            {
+                self.note_clock_heard(&oldest.packet, answer.receiver.node);
+            }
+            self.feed(packet.sender.0, input);
         }
-        ends
     }
 }

@@ -20,6 +20,7 @@ pub(crate) const STAGING: &str = "protocol/src/replica/staging.rs";
 pub(crate) const OVERLAY: &str = "protocol/src/replica/overlay.rs";
 const RECEIVE: &str = "protocol/src/replica/receive.rs";
 const LINK: &str = "protocol/src/replica/link.rs";
+const WINDOW: &str = "protocol/src/replica/window.rs";
 const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";
 const OP: &str = "protocol/src/replica/op.rs";
 pub(crate) const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
@@ -242,6 +243,8 @@ pub(crate) const BUGS: &[Bug] = &[
             at(LINK, "= |sent: &SentOps| «now.since(sent.since) >= RESEND_AFTER_MS»;", "false"),
         ],
     },
+    one("ops-in-flight-sent-again", &[at(LINK, "«self.window.last_ordered(range.origin)»", "0")]),
+    one("window-never-falls-back", &[at(WINDOW, "self.has_fallen_back = «true»;", "false")]),
     // Trimming and state transfer.
     one(
         "state-never-offered",

@@ -1,0 +1,235 @@
+//! The send window: one replica, and a peer that answers after a delay.
+
+use super::super::*;
+use super::faults::{SingleReplica, statement};
+
+const PEER: NodeId = NodeId(1);
+const LINK: LinkId = LinkId(0);
+
+struct DelayedLink {
+    single: SingleReplica,
+    /// The orders without an outcome, and when each was given.
+    open: VecDeque<(u64, SendOrder)>,
+    /// When each op became durable.
+    durable_ms: Vec<u64>,
+    longest_wait_ms: u64,
+    most_open: usize,
+    sent_ops: u64,
+    /// The ops that have reached the peer, and up to which it has delivered them.
+    arrived: BTreeSet<u64>,
+    delivered: u64,
+    statements: u64,
+}
+
+impl DelayedLink {
+    /// The peer answers the first digest after `round_trip_ms`.
+    fn new(round_trip_ms: u64) -> Self {
+        let mut single = SingleReplica::new(Some(PEER));
+        drop(single.after(round_trip_ms).feed(Input::RoundTrip { link: LINK, took_ms: round_trip_ms }));
+        drop(single.answered(Vec::new(), statement(PEER, 7, 1, &[]), Vec::new()));
+        let (open, durable_ms, arrived) = Default::default();
+        Self {
+            single,
+            open,
+            durable_ms,
+            longest_wait_ms: 0,
+            most_open: 0,
+            sent_ops: 0,
+            arrived,
+            delivered: 0,
+            statements: 1,
+        }
+    }
+
+    fn feed(&mut self, input: Input) {
+        let now_ms = self.single.now_ms;
+        for effect in self.single.feed(input) {
+            let Effect::Send(order) = effect else { continue };
+            if !order.probe {
+                let waited_ms = now_ms - self.durable_ms[order.ops[0].first as usize - 1];
+                self.longest_wait_ms = self.longest_wait_ms.max(waited_ms);
+                self.sent_ops += order.ops[0].count();
+            }
+            self.open.push_back((now_ms, order));
+            self.most_open = self.most_open.max(self.open.len());
+        }
+    }
+
+    /// Makes so many ops durable in one commit, 2 ms later.
+    fn commit_later(&mut self, ops: usize) {
+        self.single.after(2);
+        self.commit(ops);
+    }
+
+    fn commit(&mut self, ops: usize) {
+        for _ in 0..ops {
+            let write = Write::new(vec![("k".into(), Some("v".into()).into())]);
+            self.feed(Input::Write { request: RequestId(0), write });
+            self.durable_ms.push(self.single.now_ms);
+        }
+        self.feed(Input::Persisted { through: self.durable_ms.len() as u64 });
+    }
+
+    /// Answers the oldest order, whose push had room for `batch_ops`.
+    fn answer(&mut self, batch_ops: u64) {
+        let (_, order) = self.open.pop_front().unwrap();
+        let mut carried = Vec::new();
+        if !order.probe {
+            let OpRange { origin, first, last } = order.ops[0];
+            let last = last.min(first + batch_ops - 1);
+            self.arrived.extend(first..=last);
+            carried.push(origin.dot(last));
+        }
+        while self.arrived.contains(&(self.delivered + 1)) {
+            self.delivered += 1;
+        }
+        self.statements += 1;
+        let last = self.single.replica.origin.filter(|_| self.delivered > 0).map(|origin| origin.dot(self.delivered));
+        let receiver = Statement {
+            clock: Some(WallMs(self.single.now_ms)),
+            ..statement(PEER, 7, self.statements, last.as_slice())
+        };
+        let answer =
+            PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None };
+        self.feed(Input::Answered { link: LINK, carried, answer });
+    }
+
+    fn fail(&mut self) {
+        self.open.pop_front().unwrap();
+        self.feed(Input::SendFailed { link: LINK, rejection: None });
+    }
+
+    /// Lets `ms` pass, with a write at each time for which `writes` holds. Ticks come only when they are due.
+    fn run(&mut self, ms: u64, round_trip_ms: u64, commit_ms: u64, writes: fn(u64) -> bool) {
+        for _ in 0..ms {
+            let now_ms = self.single.after(1).now_ms;
+            if self.open.iter().any(|(sent_ms, order)| order.probe && sent_ms + round_trip_ms == now_ms) {
+                self.feed(Input::RoundTrip { link: LINK, took_ms: round_trip_ms });
+            }
+            let takes_ms = |order: &SendOrder| round_trip_ms + if order.probe { 0 } else { commit_ms };
+            while self.open.front().is_some_and(|(sent_ms, order)| sent_ms + takes_ms(order) <= now_ms) {
+                self.answer(4_096);
+            }
+            if writes(now_ms) {
+                self.commit(1);
+            }
+            if self.single.replica.due().is_some_and(|due| due.0 <= now_ms) {
+                self.feed(Input::Tick);
+            }
+        }
+    }
+
+    /// Returns the first and the last op of each open order.
+    fn ordered(&self) -> Vec<(u64, u64)> {
+        self.open.iter().flat_map(|(_, order)| &order.ops).map(|range| (range.first, range.last)).collect()
+    }
+}
+
+#[test]
+fn ops_leave_within_the_spacing_and_only_once() {
+    let loads: [fn(u64) -> bool; 3] = [|_| true, |ms| ms % 13 == 0, |ms| ms % 47 < 4];
+    for (round_trip_ms, spacing_ms) in [(40, 2), (160, 7)] {
+        for writes in loads {
+            let mut link = DelayedLink::new(round_trip_ms);
+            link.run(6_000, round_trip_ms, 5, writes);
+            link.run(200, round_trip_ms, 5, |_| false);
+            assert!(link.longest_wait_ms <= spacing_ms, "{} ms of {round_trip_ms}", link.longest_wait_ms);
+            assert_eq!([link.sent_ops, link.delivered], [link.durable_ms.len() as u64; 2]);
+        }
+    }
+}
+
+#[test]
+fn slow_disk_or_busy_peer_leaves_a_link_short() {
+    for (round_trip_ms, commit_ms) in [(1, 50), (30, 5)] {
+        let mut link = DelayedLink::new(1);
+        link.run(10_000, round_trip_ms, commit_ms, |_| true);
+        assert_eq!(link.most_open, 1);
+    }
+}
+
+#[test]
+fn slow_first_answer_is_corrected_under_load() {
+    let mut link = DelayedLink::new(40);
+    link.run(1_500, 1, 50, |_| true);
+    link.most_open = 0;
+    link.run(6_000, 1, 50, |_| true);
+    assert_eq!(link.most_open, 1);
+}
+
+#[test]
+fn digests_find_that_a_link_has_become_long() {
+    let mut link = DelayedLink::new(1);
+    link.run(5_000, 40, 0, |_| false);
+    link.run(100, 40, 0, |_| true);
+    assert!(link.longest_wait_ms <= 2);
+}
+
+#[test]
+fn full_window_fails_as_one_push() {
+    let mut link = DelayedLink::new(40);
+    (0..100).for_each(|_| link.commit_later(1));
+    assert_eq!(link.open.len(), MAX_IN_FLIGHT);
+    (0..MAX_IN_FLIGHT).for_each(|_| link.fail());
+    assert_eq!(link.single.replica.view().links[0].away_since, None);
+    assert!(link.open.len() == 1 && link.open[0].1.probe);
+    link.single.after(40);
+    link.feed(Input::RoundTrip { link: LINK, took_ms: 40 });
+    link.answer(0);
+    link.commit_later(1);
+    assert_eq!(link.ordered(), [(1, 100)]);
+}
+
+#[test]
+fn gap_after_a_full_batch_is_filled_at_once() {
+    let mut link = DelayedLink::new(40);
+    link.commit_later(5);
+    link.commit_later(1);
+    assert_eq!(link.ordered(), [(1, 5), (6, 6)]);
+    link.single.after(40);
+    link.answer(3);
+    link.answer(3);
+    link.commit_later(1);
+    assert_eq!(link.ordered(), [(4, 6)]);
+    link.single.after(40);
+    link.answer(3);
+    link.commit_later(1);
+    assert_eq!(link.ordered(), [(7, 7), (8, 8)]);
+}
+
+#[test]
+fn op_that_the_peer_dropped_comes_again_under_load() {
+    let mut link = DelayedLink::new(40);
+    link.run(100, 40, 0, |_| true);
+    link.open[0].1.ops[0].first += 1;
+    link.run(900, 40, 0, |_| true);
+    assert!(link.delivered < 100);
+    link.run(400, 40, 0, |_| true);
+    assert!(link.delivered > 1_300, "{}", link.delivered);
+}
+
+#[test]
+fn horizon_is_the_send_time_of_the_answered_push() {
+    let mut link = DelayedLink::new(40);
+    (0..3).for_each(|_| link.commit_later(1));
+    link.single.after(40);
+    for _ in 0..3 {
+        let sent = WallMs(link.open[0].0);
+        link.answer(1);
+        assert_eq!(link.single.replica.view().horizon.unwrap().of(false), sent);
+    }
+}
+
+#[test]
+fn questions_share_a_digest_and_respect_pauses() {
+    let mut link = DelayedLink::new(1);
+    (0..5).for_each(|_| link.feed(Input::Ask { link: LINK }));
+    link.answer(0);
+    link.answer(0);
+    assert!(link.open.is_empty());
+    link.feed(Input::Ask { link: LINK });
+    link.fail();
+    link.fail();
+    link.feed(Input::Ask { link: LINK });
+    assert!(link.open.is_empty());
+}

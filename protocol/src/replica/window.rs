@@ -1,0 +1,153 @@
+//! The send window of a link: the messages in flight, and when a further one may leave.
+//!
+//! A *short* link has one message in flight. Ops that become durable meanwhile share the next push, which saves work on
+//! both nodes. On a *long* link they would wait for the network, so further pushes follow at even intervals:
+//!
+//! ```text
+//! round trip 40 ms    durable   0: op 1    1: ops 2, 3    9: op 4
+//!                     pushed    0: op 1    2: ops 2, 3    9: op 4
+//! ```
+//!
+//! Each push continues where the previous order ended. If it overtakes that push, its ops wait in the peer's delivery
+//! buffer, and the answer to the overtaken push acknowledges both. If a push leaves a gap, the link
+//! [falls back](SendWindow::fall_back) to one message at a time.
+//!
+//! The smallest recent round trip tells whether a link is long. Every answer can lower it. Only the
+//! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
+
+use std::collections::VecDeque;
+
+use super::effect::{MonoMs, OpRange};
+use super::peer_progress::range_of;
+use crate::causality::{Dot, Origin};
+
+/// The most messages in flight on one link. Peers refuse a signed request that 64 later ones have overtaken.
+pub const MAX_IN_FLIGHT: usize = 32;
+
+/// The smallest round trip of a long link.
+const LONG_ROUND_TRIP_MS: u64 = 8;
+const MIN_SPACING_MS: u64 = 2;
+
+/// How often a busy long link sends a digest to sample its round trip, and how many samples count.
+const SAMPLE_INTERVAL_MS: u64 = 1_000;
+const SAMPLES: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct SendWindow {
+    /// The oldest is first. The shell reports outcomes in this order.
+    in_flight: VecDeque<InFlight>,
+    has_fallen_back: bool,
+    /// For each sample, the smallest round trip of its digest and of the messages that followed.
+    round_trips_ms: VecDeque<u64>,
+    sample_at: MonoMs,
+}
+
+/// A message whose outcome is not known yet.
+#[derive(Debug, Default)]
+pub(super) struct InFlight {
+    pub(super) sent: MonoMs,
+    pub(super) payload: PushPayload,
+    /// The link's failures in a row when the message left. So messages that fail together count once.
+    pub(super) failures: u32,
+    /// Whether the peer may lack ops that come before those of this message.
+    pub(super) follows_gap: bool,
+    /// The ops of the order. The message may carry fewer.
+    ops: Vec<OpRange>,
+    /// Whether this is the digest that was due for a sample. It does not delay the next push.
+    is_sample: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum PushPayload {
+    #[default]
+    Digest,
+    Ops,
+    Chunk,
+}
+
+impl InFlight {
+    fn is_complete(&self, carried: &[Dot]) -> bool {
+        let ends_range = |dot: &Dot| range_of(&self.ops, dot.origin).is_some_and(|range| range.last == dot.counter);
+        carried.len() == self.ops.len() && carried.iter().all(ends_range)
+    }
+}
+
+impl SendWindow {
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// Returns when the next message may leave; `None` if it must wait for an outcome.
+    pub(super) fn opens_at(&self, max_in_flight: usize) -> Option<MonoMs> {
+        if self.is_empty() {
+            return Some(MonoMs(0));
+        }
+        let round_trip_ms = *self.round_trips_ms.iter().min()?;
+        if round_trip_ms < LONG_ROUND_TRIP_MS || self.has_fallen_back || self.in_flight.len() >= max_in_flight {
+            return None;
+        }
+        // The window must last until the first answer comes. A quarter is added for the peer's commit.
+        let spacing_ms = (round_trip_ms + round_trip_ms / 4).div_ceil(max_in_flight as u64);
+        let newest = self.in_flight.iter().rfind(|message| !message.is_sample);
+        Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
+    }
+
+    /// Returns when the next sample is due.
+    pub(super) fn sample_at(&self) -> MonoMs {
+        self.sample_at
+    }
+
+    /// Returns the last op of `origin` that a message in flight should carry; 0 if there is none.
+    pub(super) fn last_ordered(&self, origin: Origin) -> u64 {
+        self.in_flight.iter().rev().find_map(|message| range_of(&message.ops, origin)).map_or(0, |range| range.last)
+    }
+
+    pub(super) fn send(&mut self, now: MonoMs, payload: PushPayload, ops: Vec<OpRange>, failures: u32) {
+        if payload == PushPayload::Chunk {
+            debug_assert!(self.is_empty(), "a chunk travels alone");
+            self.fall_back();
+        }
+        let is_sample = payload == PushPayload::Digest && self.sample_at <= now;
+        if payload == PushPayload::Digest {
+            self.sample_at = MonoMs(now.0 + SAMPLE_INTERVAL_MS);
+        }
+        self.in_flight.push_back(InFlight { sent: now, payload, failures, follows_gap: false, ops, is_sample });
+    }
+
+    /// Takes out the oldest message, which the peer has answered.
+    pub(super) fn answered(&mut self, now: MonoMs, carried: &[Dot]) -> InFlight {
+        let message = self.in_flight.pop_front().unwrap_or_default();
+        if let Some(smallest) = self.round_trips_ms.back_mut() {
+            *smallest = now.since(message.sent).min(*smallest);
+        }
+        if !message.is_complete(carried) {
+            self.fall_back();
+        } else if !message.follows_gap {
+            self.has_fallen_back = false;
+        }
+        message
+    }
+
+    /// Takes out the oldest message, which has failed.
+    pub(super) fn failed(&mut self) -> InFlight {
+        let message = self.in_flight.pop_front().unwrap_or_default();
+        self.fall_back();
+        // The peer may come back on another route. The next message is a digest, which gives a new sample.
+        self.round_trips_ms.clear();
+        message
+    }
+
+    /// Notes that the peer may lack ops that were ordered. Messages go one at a time until a new one has carried its
+    /// whole order.
+    pub(super) fn fall_back(&mut self) {
+        self.has_fallen_back = true;
+        self.in_flight.iter_mut().for_each(|message| message.follows_gap = true);
+    }
+
+    pub(super) fn add_sample(&mut self, took_ms: u64) {
+        self.round_trips_ms.push_back(took_ms);
+        if self.round_trips_ms.len() > SAMPLES {
+            self.round_trips_ms.pop_front();
+        }
+    }
+}
