@@ -69,7 +69,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
         assert!([began, time("first_written"), time("last_written"), ended].is_sorted(), "{report}");
     }
     let lines = until_logged(&cluster, 0, "two primaries have written").await;
-    assert!(matches!(&lines[..], [only] if only.contains(r#"key="invoice" database=2"#)), "{lines:?}");
+    assert!(matches!(&lines[..], [only] if only.contains(r#""key":"invoice","database":2"#)), "{lines:?}");
     until_logged(&cluster, 2, "no more than 100 keys").await;
     assert_eq!(lines_with(&cluster, 2, "wrote this key").len(), 100);
     until_status_prints(&cluster, 0, &format!("written (nodes {primary}, 2): node 2 got 1 concurrent write,")).await;
