@@ -209,7 +209,8 @@ fn non_canonical_cbor_is_refused() {
     let otherwise = [
         ("fields in another order", swapped),
         ("a field twice", with(1, &fields[0])),
-        ("a field that is not known", with(3, &[9, 0])),
+        ("a field that is not known", with(3, &[23, 0])),
+        ("an absent mark of an ordered op", with(3, &[9, 0xf4])),
         ("an empty list", with(1, &[1, ARRAY << 5])),
         ("an absent trace", with(3, &[5, NULL])),
         ("an absent idempotency key", with(3, &[6, NULL])),
