@@ -142,6 +142,8 @@ impl OrderedCluster {
         let process = self.process(from);
         let had_failed = std::mem::replace(&mut process.has_failed[link.0], report.is_none());
         if report.is_none() && !had_failed {
+            // A real node also decides by a timer. Without this, one that is cut off would seem to have been frozen.
+            self.decide(from);
             self.call(from, link, 0, CallRequest::Role);
         } else {
             process.choice.hear(link, report);

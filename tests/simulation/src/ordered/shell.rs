@@ -147,7 +147,9 @@ impl OrderedCluster {
         if now < process.drains_until || process.resignation.is_some_and(|stop| stop.is_replaced) {
             return Some(WriteEnding::TurnedAway);
         }
-        if process.choice.standing().route == Route::Wait && now >= process.decided + DECIDE_MS {
+        if process.is_stale(now)
+            || (process.choice.standing().route == Route::Wait && now >= process.decided + DECIDE_MS)
+        {
             self.decide(node);
         }
         let process = self.process(node);
@@ -224,13 +226,16 @@ impl OrderedCluster {
             process.choice.close_write(task.ticket);
             return Some(CallAnswer::Accepted(process.view.vector.clone()));
         }
+        let now = self.now;
         let process = self.process(node);
         let standing = process.choice.standing();
         match (standing.at_follower(task.ticket, process.held(), &task.vector), task.write, standing.route) {
             (ReplyVerdict::Wait, ..) => self.is_due(node, task.declines_at).then_some(CallAnswer::Declined),
             (ReplyVerdict::Send, None, _) => Some(CallAnswer::Accepted(VersionVector::new())),
             (ReplyVerdict::Send, Some(_), Route::NoMajority) => Some(CallAnswer::NoMajority),
-            (ReplyVerdict::Send, Some(write), Route::Here) if standing.ticket == Some(task.ticket) => {
+            (ReplyVerdict::Send, Some(write), Route::Here)
+                if standing.ticket == Some(task.ticket) && !process.is_stale(now) =>
+            {
                 process.choice.open_write();
                 task.run = Some(self.begin_run(write));
                 self.advance_bundle(node, task)

@@ -127,6 +127,10 @@ impl SiteProcess {
         is_catching_up
     }
 
+    pub(super) fn is_stale(&self, now: Millis) -> bool {
+        self.choice.is_stale(self.clocks(now).mono)
+    }
+
     pub(super) fn decide(&mut self, now: Millis) {
         let is_catching_up = self.is_catching_up(now);
         let is_unfit = is_catching_up || now < self.drains_until || self.resignation.is_some();
