@@ -67,7 +67,8 @@ impl NodeHandle {
             _ if self.shared.ordering.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
             ServiceState::Serving => Fitness::Serving,
             ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
-            ServiceState::ReadOnly | ServiceState::Draining | ServiceState::CatchingUp => Fitness::Unfit,
+            ServiceState::CatchingUp => Fitness::CatchingUp,
+            ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }
     }
 
@@ -79,7 +80,7 @@ impl NodeHandle {
         let now = self.role_time();
         choice.decide(now, self.fitness());
         let view = self.view();
-        choice.set_lagging(self.expects_older_writes() || view.read_only || self.shared.disk_reserve.refuses_peers());
+        choice.set_lagging(self.is_receiving_state() || view.read_only || self.shared.disk_reserve.refuses_peers());
         choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
         let standing = choice.standing();
         self.shared.ordering.standing.send_if_modified(|old| std::mem::replace(old, standing.clone()) != *standing);

@@ -10,7 +10,7 @@
 //!
 //! Rules 2 and 3 make an exception for a peer that is *apart*: it is not linked with this node, or it keeps a primary that
 //! reaches other nodes than this node does. That is a partition. But old reports look the same after a crash or a restart.
-//! So rule 3 makes the exception only when no link of this node has changed for [`SETTLE_MS`], or for the last primary if that is away.
+//! So rule 3 makes the exception only when this node has seen no link change for [`SETTLE_MS`], or for the last primary if that is away.
 //!
 //! A tenure ends when its primary was frozen, because another may have written. With the majority setting, it also ends
 //! when no majority follows it any more. The claim stays, and its next tenure begins by rule 3.
@@ -109,13 +109,15 @@ enum PeerReach {
     Unknown,
     Away,
     OneWay,
-    Linked,
+    /// With the number of nodes that it reaches. It may notice a change before this node does.
+    Linked(usize),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
     standing: Standing,
     needs_majority: bool,
+    refuses_ops: bool,
     rounds: u64,
     open_writes: usize,
     /// Since when the followed tenure is not that of the chosen primary.
@@ -138,11 +140,9 @@ impl RoleChoice {
         self.handover.needs_majority = settings.needs_majority;
     }
 
-    /// Says whether this node catches up, or can't store the ops of its peers. No primary then waits for it as a witness.
+    /// Says whether this node can't store the ops of its peers at present. No primary then waits for it as a witness.
     pub fn set_lagging(&mut self, is_lagging: bool) {
-        if let Some(order) = &mut self.view.own.order {
-            order.is_lagging = is_lagging;
-        }
+        self.handover.refuses_ops = is_lagging;
     }
 
     /// Whether the node was frozen since it last applied the rules. It must apply them before it opens a write.
@@ -173,12 +173,12 @@ impl RoleChoice {
     }
 
     /// Applies the rules. It must be called after each [`decide`](Self::decide), and both ten times a second while a write
-    /// waits for a route.
+    /// waits for a route. A node that was frozen must call both before it opens a write.
     pub fn hand_over(&mut self, now: MonoMs, held: HeldOps) {
-        let Self { view, handover, .. } = self;
-        if view.own.order.is_none() {
-            return;
-        }
+        let Self { view, handover, catching_up_since, .. } = self;
+        let Some(order) = &mut view.own.order else { return };
+        // A primary that needs a majority rather waits for a follower that catches up than refuses writes.
+        order.is_lagging = handover.refuses_ops || (catching_up_since.is_some() && !handover.needs_majority);
         handover.note_reach(now, view);
         handover.end_if_replaceable(now, view);
         handover.updated = now;
@@ -208,7 +208,9 @@ impl Handover {
             let reach = match peer {
                 PeerRole::Unasked => PeerReach::Unknown,
                 PeerRole::Away { .. } => PeerReach::Away,
-                PeerRole::Answered { report, .. } if view.is_linked(report) => PeerReach::Linked,
+                PeerRole::Answered { report, .. } if view.is_linked(report) => {
+                    PeerReach::Linked(report.reached.as_ref().map_or(0, Vec::len))
+                }
                 PeerRole::Answered { .. } => PeerReach::OneWay,
             };
             if std::mem::replace(before, reach) != reach {

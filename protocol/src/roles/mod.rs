@@ -43,13 +43,18 @@ const CLAIM_DELAY_MS: u64 = 1_000;
 /// A node that has not decided for so long was frozen, and its reports are too old for a claim.
 const FROZEN_MS: u64 = 2_000;
 
+/// How long a node with ordered databases catches up before it may be stranded.
+const CATCH_UP_MS: u64 = 2_000;
+
 /// What a node can do for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fitness {
     Serving,
     /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
     ReadOnly,
-    /// It drains or catches up.
+    /// It lacks older ops of a peer.
+    CatchingUp,
+    /// It drains or stops.
     Unfit,
 }
 
@@ -174,6 +179,10 @@ pub struct RoleChoice {
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
+    catching_up_since: Option<MonoMs>,
+    /// Whether it has had no linked peer that serves while it catches up. It then counts as serving, or its ordered writes
+    /// would have no primary.
+    is_stranded: bool,
 }
 
 impl RoleChoice {
@@ -187,6 +196,8 @@ impl RoleChoice {
             decided: MonoMs(0),
             available_since: None,
             vacant_since: None,
+            catching_up_since: None,
+            is_stranded: false,
         }
     }
 
@@ -221,7 +232,8 @@ impl RoleChoice {
 
     /// Applies the rule. It must be called several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
-        self.view.own.is_serving = fitness == Fitness::Serving;
+        self.note_catch_up(now, fitness);
+        self.view.own.is_serving = fitness == Fitness::Serving || self.is_stranded;
         self.view.own.is_read_only = Some(fitness == Fitness::ReadOnly);
         self.view.own.reached = Some(self.view.peer_reports().map(|peer| peer.node).collect());
         self.view.own.followers = self.view.followers(&self.view.own) as u32;
@@ -233,6 +245,14 @@ impl RoleChoice {
             self.choose_primary(now);
         }
         self.announcer.update(now, &self.view);
+    }
+
+    fn note_catch_up(&mut self, now: MonoMs, fitness: Fitness) {
+        let view = &self.view;
+        self.catching_up_since = (fitness == Fitness::CatchingUp).then(|| self.catching_up_since.unwrap_or(now));
+        let has_waited = self.catching_up_since.is_some_and(|since| now.since(since) >= CATCH_UP_MS);
+        let has_no_help = view.orders(&view.own) && !view.peer_reports().any(|peer| view.may_follow(peer));
+        self.is_stranded = has_waited && (self.is_stranded || has_no_help);
     }
 
     fn choose_primary(&mut self, now: MonoMs) {

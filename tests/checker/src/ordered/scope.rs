@@ -88,11 +88,11 @@ impl OrderedHistory {
         awake.map(|start| changes().filter(|at| *at > start).fold(ended, Ord::min) - start).max().unwrap_or(0)
     }
 
-    /// The limit doubles with late reports, and if a node must catch up behind a cut. Long scripts add their time.
+    /// The limit doubles with late reports, and under partial cuts of more than three nodes: the ops that a reply waits for
+    /// may then have to pass several nodes. Long scripts add their time.
     pub(super) fn wait_limit(&self, write: &ExactWrite, ended: Millis) -> Millis {
-        let faults = || self.during(write.sent, ended);
-        let has_start = faults().any(|it| (it.is_crash() || it.kind == Stop) && it.until <= ended);
-        let is_slow = faults().any(|it| it.kind == LateReports || (it.is_cut() && has_start));
+        let slows = |it: &Disruption| it.kind == LateReports || (matches!(it.kind, Cuts(_)) && self.nodes > 3);
+        let is_slow = self.during(write.sent, ended).any(slows);
         let scripts: Millis = self.writes.iter().map(|write| write.takes).sum();
         scripts + if is_slow { 2 * WAIT_MS } else { WAIT_MS }
     }

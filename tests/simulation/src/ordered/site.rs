@@ -133,10 +133,15 @@ impl SiteProcess {
 
     pub(super) fn decide(&mut self, now: Millis) {
         let is_catching_up = self.is_catching_up(now);
-        let is_unfit = is_catching_up || now < self.drains_until || self.resignation.is_some();
+        let fitness = if now < self.drains_until || self.resignation.is_some() {
+            Fitness::Unfit
+        } else if is_catching_up {
+            Fitness::CatchingUp
+        } else {
+            Fitness::Serving
+        };
         let mono = self.clocks(now).mono;
-        self.choice.set_lagging(is_catching_up);
-        self.choice.decide(mono, if is_unfit { Fitness::Unfit } else { Fitness::Serving });
+        self.choice.decide(mono, fitness);
         self.choice.hand_over(mono, HeldOps { vector: &self.view.vector, ancestry: &self.view.ancestry });
         self.decided = now;
     }
