@@ -10,7 +10,7 @@
 //!
 //! Rules 2 and 3 make an exception for a peer that is *apart*: it is not linked with this node, or it keeps a primary that
 //! reaches other nodes than this node does. That is a partition. But old reports look the same after a crash or a restart.
-//! So rule 3 makes the exception only when no link of this node has changed for [`SETTLE_MS`], or for the last primary if that is away.
+//! So rule 3 makes the exception only when this node has seen no link change for [`SETTLE_MS`], or for the last primary if that is away.
 //!
 //! With the majority setting, a tenure begins only when a majority follows it. It ends when that majority is lost or the
 //! primary was frozen, because another primary may have written. The claim stays, and its next tenure begins by rule 3.
@@ -109,7 +109,8 @@ enum PeerReach {
     Unknown,
     Away,
     OneWay,
-    Linked,
+    /// With the number of nodes that it reaches. It may notice a change before this node does.
+    Linked(usize),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -168,7 +169,7 @@ impl RoleChoice {
     }
 
     /// Applies the rules. It must be called after each [`decide`](Self::decide), and both ten times a second while a write
-    /// waits for a route.
+    /// waits for a route. A node that was frozen must call both before it opens a write.
     pub fn hand_over(&mut self, now: MonoMs, held: HeldOps) {
         let Self { view, handover, .. } = self;
         if view.own.order.is_none() {
@@ -203,7 +204,9 @@ impl Handover {
             let reach = match peer {
                 PeerRole::Unasked => PeerReach::Unknown,
                 PeerRole::Away { .. } => PeerReach::Away,
-                PeerRole::Answered { report, .. } if view.is_linked(report) => PeerReach::Linked,
+                PeerRole::Answered { report, .. } if view.is_linked(report) => {
+                    PeerReach::Linked(report.reached.as_ref().map_or(0, Vec::len))
+                }
                 PeerRole::Answered { .. } => PeerReach::OneWay,
             };
             if std::mem::replace(before, reach) != reach {

@@ -4,7 +4,7 @@
 //! | property | what must hold |
 //! |---|---|
 //! | `one-redis` | in the order in which they ran, the commands have the replies of one Redis |
-//! | `given-once` | on a key with a command in doubt, still no id, lock or job is given twice |
+//! | `given-once` | on a key with a command in doubt, still no id, lock or job is given twice, unless a lock in doubt was granted after it |
 //! | `reply-after-ops` | a node replies only when its disk has all that the primary had after the command |
 //! | `runs-once` | an answered command ran once, a refused one never, and one in doubt at most once |
 //! | `no-doubt` | only a crash, a cut, the loss of a needed majority or a stop during a long script leaves a command in doubt |
@@ -153,7 +153,7 @@ impl OrderJudge<'_> {
         for run in history.runs.iter().filter(|run| history.writes[run.write].database == database) {
             let ExactWrite { command, ended, .. } = history.writes[run.write];
             if !matches!(ended, Some((at, WriteEnding::Replied(_))) if at < limit) {
-                redis.doubt(command);
+                redis.doubt(command, run.reply);
             } else if redis.is_certain(command) {
                 self.expect("one-redis", run.write, redis.reply(command, run.at) == run.reply);
                 redis.apply(command, run);

@@ -1,4 +1,4 @@
-//! Which promises apply under the faults of a history. Every exception of the checker is here.
+//! Which promises apply under the faults of a history.
 
 use super::DisruptionKind::{Cuts, Drain, Freeze, Isolation, Kill, LateReports, PowerLoss, Stop, Wipe};
 use super::{Disruption, ExactWrite, Millis, OrderedHistory};
@@ -76,7 +76,8 @@ impl OrderedHistory {
             PowerLoss => has_several,
             Kill | Wipe | Stop | Drain | LateReports => false,
         };
-        (self.needs_majority && self.during(write.sent, ended).any(cuts_it_off)) || self.may_lack_majority(write, ended)
+        let is_hindered = self.during(write.sent, ended).any(cuts_it_off) || self.may_catch_up_slowly(write, ended);
+        (self.needs_majority && is_hindered) || self.may_lack_majority(write, ended)
     }
 
     /// Returns the longest time for which a write waited while no fault began or ended, and its own node was not frozen.
@@ -88,11 +89,19 @@ impl OrderedHistory {
         awake.map(|start| changes().filter(|at| *at > start).fold(ended, Ord::min) - start).max().unwrap_or(0)
     }
 
-    /// The limit doubles with late reports, and if a node must catch up behind a cut. Long scripts add their time.
+    /// Whether a node has started and then lost a peer. It waits 5 s for that peer's ops before it serves.
+    fn may_catch_up_slowly(&self, write: &ExactWrite, ended: Millis) -> bool {
+        let recent = self.during(write.sent.saturating_sub(WAIT_MS), ended);
+        recent.filter(|it| (it.is_crash() || it.kind == Stop) && it.until <= ended).any(|restart| {
+            let mut others = self.during(restart.until, restart.until + RECOVERY_MS);
+            others.any(|it| it.until > restart.until && (it.is_cut() || (it.is_outage() && it.node != restart.node)))
+        })
+    }
+
+    /// The limit doubles with late reports, and if a node catches up slowly. Long scripts add their time.
     pub(super) fn wait_limit(&self, write: &ExactWrite, ended: Millis) -> Millis {
-        let faults = || self.during(write.sent, ended);
-        let has_start = faults().any(|it| (it.is_crash() || it.kind == Stop) && it.until <= ended);
-        let is_slow = faults().any(|it| it.kind == LateReports || (it.is_cut() && has_start));
+        let has_late_reports = self.during(write.sent, ended).any(|it| it.kind == LateReports);
+        let is_slow = has_late_reports || self.may_catch_up_slowly(write, ended);
         let scripts: Millis = self.writes.iter().map(|write| write.takes).sum();
         scripts + if is_slow { 2 * WAIT_MS } else { WAIT_MS }
     }

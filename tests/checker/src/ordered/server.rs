@@ -26,10 +26,13 @@ fn key(command: ExactCommand) -> usize {
 }
 
 impl SequentialRedis {
-    pub(super) fn doubt(&mut self, command: ExactCommand) {
+    pub(super) fn doubt(&mut self, command: ExactCommand, reply: ExactReply) {
         self.in_doubt[key(command)] = true;
-        if let Unlock { holder } = command {
-            self.release(holder);
+        match (command, reply) {
+            (Unlock { holder }, _) => self.release(holder),
+            // It merges as the newer of two concurrent values, and may expire first.
+            (Lock { .. }, Flag(true)) => self.lock = None,
+            _ => {}
         }
     }
 

@@ -12,7 +12,7 @@ use super::{OrderedCluster, commands};
 
 const VECTOR_PATIENCE_MS: Millis = 1_000;
 const RETRY_PAUSE_MS: Millis = 20;
-/// How often a node decides while a write waits for a route.
+/// A node decides again before it routes a write, if its last decision is so old.
 const DECIDE_MS: Millis = 100;
 
 /// A write at its client's node.
@@ -147,9 +147,7 @@ impl OrderedCluster {
         if now < process.drains_until || process.resignation.is_some_and(|stop| stop.is_replaced) {
             return Some(WriteEnding::TurnedAway);
         }
-        if process.choice.standing().route == Route::Wait && now >= process.decided + DECIDE_MS {
-            self.decide(node);
-        }
+        self.refresh_route(node);
         let process = self.process(node);
         let route = process.choice.standing().route;
         let Some(ticket) = process.choice.open_write() else {
@@ -165,6 +163,12 @@ impl OrderedCluster {
         };
         task.open = Some((ticket, phase));
         self.advance_client(node, task)
+    }
+
+    fn refresh_route(&mut self, node: usize) {
+        if self.process(node).decided + DECIDE_MS <= self.now {
+            self.decide(node);
+        }
     }
 
     fn send_bundle(&mut self, node: usize, link: LinkId, ticket: WriteTicket, write: Option<usize>) -> u64 {
@@ -223,6 +227,9 @@ impl OrderedCluster {
             let process = self.process(node);
             process.choice.close_write(task.ticket);
             return Some(CallAnswer::Accepted(process.view.vector.clone()));
+        }
+        if task.write.is_some() {
+            self.refresh_route(node);
         }
         let process = self.process(node);
         let standing = process.choice.standing();
