@@ -175,10 +175,10 @@ impl RoleChoice {
     /// Applies the rules. It must be called after each [`decide`](Self::decide), and both ten times a second while a write
     /// waits for a route. A node that was frozen must call both before it opens a write.
     pub fn hand_over(&mut self, now: MonoMs, held: HeldOps) {
-        let Self { view, handover, catching_up_since, .. } = self;
+        let Self { view, handover, is_catching_up, .. } = self;
         let Some(order) = &mut view.own.order else { return };
         // A primary that needs a majority rather waits for a follower that catches up than refuses writes.
-        order.is_lagging = handover.refuses_ops || (catching_up_since.is_some() && !handover.needs_majority);
+        order.is_lagging = handover.refuses_ops || (*is_catching_up && !handover.needs_majority);
         handover.note_reach(now, view);
         handover.end_if_replaceable(now, view);
         handover.updated = now;
@@ -302,6 +302,13 @@ impl Handover {
         }
     }
 
+    /// A linked peer that keeps another primary gets more time, because it may not have noticed the change yet.
+    fn lacks_majority(&self, view: &RoleView) -> bool {
+        let linked = view.peer_reports().filter(|peer| can_witness(peer) && view.is_linked(peer)).count();
+        let patience_ms = if self.are_enough(linked) { 2 * SETTLE_MS } else { SETTLE_MS };
+        self.updated.since(self.reach_changed) >= patience_ms && !self.are_enough(view.possible_witnesses())
+    }
+
     fn route(&self, view: &RoleView) -> Route {
         if let Some(older) = view.older_peer() {
             return Route::OlderPeer(older.node);
@@ -310,7 +317,7 @@ impl Handover {
         match view.links(|peer| peer.node == tenure.node).next() {
             Some(link) => Route::Peer(link),
             None if self.has_begun => Route::Here,
-            None if self.is_settled() && !self.are_enough(view.possible_witnesses()) => Route::NoMajority,
+            None if self.lacks_majority(view) => Route::NoMajority,
             None => Route::Wait,
         }
     }

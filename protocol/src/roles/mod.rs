@@ -43,7 +43,7 @@ const CLAIM_DELAY_MS: u64 = 1_000;
 /// A node that has not decided for so long was frozen, and its reports are too old for a claim.
 const FROZEN_MS: u64 = 2_000;
 
-/// How long a node with ordered databases catches up before it may be stranded.
+/// How long after its start a node with ordered databases may be stranded at the earliest.
 const CATCH_UP_MS: u64 = 2_000;
 
 /// What a node can do for clients.
@@ -179,7 +179,7 @@ pub struct RoleChoice {
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
-    catching_up_since: Option<MonoMs>,
+    is_catching_up: bool,
     /// Whether it has had no linked peer that serves while it catches up. It then counts as serving, or its ordered writes
     /// would have no primary.
     is_stranded: bool,
@@ -196,7 +196,7 @@ impl RoleChoice {
             decided: MonoMs(0),
             available_since: None,
             vacant_since: None,
-            catching_up_since: None,
+            is_catching_up: false,
             is_stranded: false,
         }
     }
@@ -249,10 +249,9 @@ impl RoleChoice {
 
     fn note_catch_up(&mut self, now: MonoMs, fitness: Fitness) {
         let view = &self.view;
-        self.catching_up_since = (fitness == Fitness::CatchingUp).then(|| self.catching_up_since.unwrap_or(now));
-        let has_waited = self.catching_up_since.is_some_and(|since| now.since(since) >= CATCH_UP_MS);
+        self.is_catching_up = fitness == Fitness::CatchingUp;
         let has_no_help = view.orders(&view.own) && !view.peer_reports().any(|peer| view.may_follow(peer));
-        self.is_stranded = has_waited && (self.is_stranded || has_no_help);
+        self.is_stranded = self.is_catching_up && now.0 >= CATCH_UP_MS && (self.is_stranded || has_no_help);
     }
 
     fn choose_primary(&mut self, now: MonoMs) {

@@ -9,7 +9,7 @@
 //! | `runs-once` | an answered command ran once, a refused one never, and one in doubt at most once |
 //! | `no-doubt` | only a crash, a cut, the loss of a needed majority or a stop during a long script leaves a command in doubt |
 //! | `no-refusal` | only a node that may lack a needed majority refuses a write |
-//! | `short-wait` | no write waits for more than 5 s while the faults stay the same |
+//! | `short-wait` | no write waits for more than 5 s while the faults stay the same; 7 s if only some links are cut |
 //! | `jobs-survive` | each acknowledged job was popped, or is at every node in the end |
 
 mod scope;

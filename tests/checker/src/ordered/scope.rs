@@ -1,4 +1,4 @@
-//! Which promises apply under the faults of a history. Every exception of the checker is here.
+//! Which promises apply under the faults of a history.
 
 use super::DisruptionKind::{Cuts, Drain, Freeze, Isolation, Kill, LateReports, PowerLoss, Stop, Wipe};
 use super::{Disruption, ExactWrite, Millis, OrderedHistory};
@@ -6,6 +6,8 @@ use super::{Disruption, ExactWrite, Millis, OrderedHistory};
 /// So long after a fault has ended, its node counts as caught up, and its peers must know that.
 pub const RECOVERY_MS: Millis = 4_000;
 const WAIT_MS: Millis = 5_000;
+/// If only some links are cut, the ops that a reply waits for may have to pass other nodes, which takes a second each.
+const PARTIAL_CUTS_WAIT_MS: Millis = 7_000;
 /// A stop has a time limit, and need not wait for a longer script.
 const STOP_SCRIPT_MS: Millis = 2_000;
 
@@ -88,12 +90,13 @@ impl OrderedHistory {
         awake.map(|start| changes().filter(|at| *at > start).fold(ended, Ord::min) - start).max().unwrap_or(0)
     }
 
-    /// The limit doubles with late reports, and under partial cuts of more than three nodes: the ops that a reply waits for
-    /// may then have to pass several nodes. Long scripts add their time.
+    /// The limit doubles with late reports. Long scripts add their time.
     pub(super) fn wait_limit(&self, write: &ExactWrite, ended: Millis) -> Millis {
-        let slows = |it: &Disruption| it.kind == LateReports || (matches!(it.kind, Cuts(_)) && self.nodes > 3);
-        let is_slow = self.during(write.sent, ended).any(slows);
-        let scripts: Millis = self.writes.iter().map(|write| write.takes).sum();
-        scripts + if is_slow { 2 * WAIT_MS } else { WAIT_MS }
+        let limits = self.during(write.sent, ended).map(|fault| match fault.kind {
+            LateReports => 2 * WAIT_MS,
+            Cuts(_) => PARTIAL_CUTS_WAIT_MS,
+            _ => WAIT_MS,
+        });
+        limits.max().unwrap_or(WAIT_MS) + self.writes.iter().map(|write| write.takes).sum::<Millis>()
     }
 }
