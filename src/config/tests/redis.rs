@@ -1,6 +1,6 @@
 //! The settings of the Redis port.
 
-use super::{load, node0, problems, temporary_file};
+use super::{ConfigSources, arguments, environment, load, node0, problems, temporary_file};
 
 #[test]
 fn redis_port_is_off_without_a_valid_address() {
