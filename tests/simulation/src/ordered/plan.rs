@@ -74,7 +74,9 @@ impl OrderedPlan {
         let kinds = [Kill, Kill, PowerLoss, Wipe, Stop, Stop, Drain, Drain, Freeze, Isolation, cuts, LateReports];
         let kind = kinds[rng.usize(..kinds.len())];
         let lasts = match (kind, rng.u8(..4)) {
-            (Cuts(_), 1..) | (Freeze | Isolation | PowerLoss, 3) => rng.u64(5_200..6_500),
+            // The longest faults outlast the time that a write may wait.
+            (Cuts(_), 1..) => rng.u64(7_200..9_000),
+            (Freeze | Isolation | PowerLoss, 3) => rng.u64(5_200..6_500),
             (Freeze | Isolation | PowerLoss | LateReports, 1..) | (_, 3) => rng.u64(1_800..4_000),
             _ => rng.u64(20..1_500),
         };

@@ -26,6 +26,12 @@ pub(crate) const ORDERED_BUGS: &[Bug] = &[
     // Cuts.
     one("primary-followed-one-way", &[at(CHOICE, "self.orders(node) && «self.is_linked(node)»", "true")]),
     one("other-side-awaited", &[at(HANDOVER, "«self.is_settled() && view.is_apart(report)»", "false")]),
-    one("old-reports-believed", &[at(HANDOVER, "«self.updated.since(self.reach_changed) >= SETTLE_MS»", "true")]),
+    Bug {
+        name: "old-reports-believed",
+        places: &[
+            at(HANDOVER, "«self.updated.since(self.reach_changed) >= SETTLE_MS»", "true"),
+            at(HANDOVER, "«self.updated.since(self.reach_changed) >= patience_ms»", "true"),
+        ],
+    },
     one("tenure-outlasts-its-majority", &[at(HANDOVER, "«order.boot.wrapping_add(1)»", "order.boot")]),
 ];
