@@ -55,6 +55,7 @@ pub struct IncomingTransfer {
     through: Option<Address>,
     pub(super) heard: Micros,
     began_at: u64,
+    first: (Packet, TransferChunk),
 }
 
 /// A complete incoming state that replaces the node's own.
@@ -145,8 +146,19 @@ impl World {
         }
     }
 
+    /// Now and then, the receiver has dropped its transfer, and a late copy of the first chunk begins it again. Faults alone
+    /// hardly ever lead there.
+    fn rewind_transfer(&mut self, machine: usize, packet: &Packet, chunk: &TransferChunk, answer: &PushAnswer) {
+        let process = self.machines[machine].process.as_mut().expect("it runs");
+        let is_due = chunk.after.is_some() && packet.number.is_multiple_of(128);
+        if let Some(dropped) = process.incoming.take_if(|incoming| is_due && incoming.transfer == chunk.transfer) {
+            self.chunk_written(machine, dropped.first.0, &dropped.first.1, answer.clone());
+        }
+    }
+
     /// Merges a chunk, if it is the next one of its state transfer.
     pub(super) fn chunk_written(&mut self, machine: usize, packet: Packet, chunk: &TransferChunk, answer: PushAnswer) {
+        self.rewind_transfer(machine, &packet, chunk, &answer);
         if let Some(outcome) = self.begin_transfer(machine, &packet, chunk) {
             self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome });
             return;
@@ -218,8 +230,18 @@ impl World {
         let builder = StateBuilder::begin(volume, PeerState { vector: vector.clone(), ancestry: ancestry.clone() });
         let began_at = builder.position();
         let (transfer, from) = (chunk.transfer, packet.sender.0);
-        process.incoming =
-            Some(IncomingTransfer { transfer, sender, boot, from, builder, through: None, heard: now, began_at });
+        let first = (packet.clone(), chunk.clone());
+        process.incoming = Some(IncomingTransfer {
+            transfer,
+            sender,
+            boot,
+            from,
+            builder,
+            through: None,
+            heard: now,
+            began_at,
+            first,
+        });
         None
     }
 
