@@ -196,7 +196,7 @@ impl<'a> Call<'a, '_> {
         within(keys, self.server.options.limits.entries, "keys in a command", "CAUSEWAY_MAX_ENTRIES")
     }
 
-    pub(super) fn key_in(&self, database: usize, name: &'a [u8]) -> Result<Cow<'a, str>> {
+    pub(super) fn key_in<'n>(&self, database: usize, name: &'n [u8]) -> Result<Cow<'n, str>> {
         let key = stored_key(database, name);
         self.check_covered(&key, "the key").map(|()| key)
     }

@@ -66,7 +66,11 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             server,
             client,
             socket: Socket::new(server, client, stream),
-            pipeline: Pipeline::new(server.options.limits.request_bytes, server.options.only_sentinel),
+            pipeline: Pipeline::new(
+                server.options.limits.request_bytes,
+                server.options.only_sentinel,
+                server.missing.clone(),
+            ),
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
             subscriber: None,

@@ -182,8 +182,14 @@ impl ElementList {
         fastrand::shuffle(&mut self.offsets);
     }
 
-    pub(super) fn sort_by_score(&mut self) {
-        // The bytes of scores have their order.
+    /// Keeps at most `count` elements, after the first `offset`.
+    pub(super) fn keep(&mut self, offset: usize, count: usize) {
+        self.offsets.drain(..offset.min(self.len()));
+        self.offsets.truncate(count);
+    }
+
+    /// Sorts by the bytes of the values, then by name. The bytes of scores have their order.
+    pub(super) fn sort_by_value(&mut self) {
         self.offsets.sort_unstable_by_key(|member| (member.value(&self.bytes), member.name(&self.bytes)));
     }
 

@@ -31,6 +31,7 @@ mod framing;
 mod glob;
 mod limits;
 mod memory;
+mod missing;
 mod numbers;
 mod pipeline;
 mod pubsub;
@@ -60,6 +61,7 @@ use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
 use self::memory::{ALLOWANCE_BYTES, Waitlists};
+use self::missing::MissingCommands;
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
@@ -102,6 +104,7 @@ struct ServerState {
     turns: Turns,
     forwarding: Forwarding,
     slow_log: SlowLog,
+    missing: Arc<MissingCommands>,
     scripts: Scripts,
     waitlists: Waitlists,
     broker: Arc<Broker>,
@@ -145,6 +148,7 @@ impl RedisServer {
             cursors: ScanCursors::new(),
             turns: Turns::new(),
             slow_log: SlowLog::new(),
+            missing: Arc::default(),
             scripts: Scripts::default(),
             broker,
             clients: ClientRegistry::default(),

@@ -1,10 +1,13 @@
 //! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
 
+use std::sync::Arc;
+
 use super::clients::ClientActivity;
 use super::commands::{self, CommandSpec, Flag};
 use super::error::{CommandError, Result, coded, error, over_limit, within};
 use super::framing::{Parser, RawCommand, Request, SizeLimit};
 use super::memory::ALLOWANCE_BYTES;
+use super::missing::MissingCommands;
 use super::sentinel;
 use super::socket::ByteQueue;
 
@@ -78,6 +81,7 @@ pub(super) struct Pipeline {
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
     only_sentinel: bool,
+    missing: Arc<MissingCommands>,
     last_command: Option<&'static str>,
     /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
     pub(super) only_listens: bool,
@@ -86,8 +90,8 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(request_bytes: usize, only_sentinel: bool) -> Self {
-        Self { request_bytes, only_sentinel, ..Self::default() }
+    pub(super) fn new(request_bytes: usize, only_sentinel: bool, missing: Arc<MissingCommands>) -> Self {
+        Self { request_bytes, only_sentinel, missing, ..Self::default() }
     }
 
     /// Returns the memory of the commands that are not steps yet.
@@ -150,7 +154,7 @@ impl Pipeline {
 
     /// Drops what is unfinished, and returns the connection's last step.
     pub(super) fn end(&mut self, error: CommandError) -> Step {
-        *self = Self { has_ended: true, ..Self::new(self.request_bytes, self.only_sentinel) };
+        *self = Self { has_ended: true, ..Self::new(self.request_bytes, self.only_sentinel, self.missing.clone()) };
         Step::Fail(error)
     }
 
@@ -169,7 +173,13 @@ impl Pipeline {
                 let message = format!("Transaction discarded because of: {}", error.message).into();
                 return Step::Exec(Err(CommandError { message, ..DISCARDED }));
             }
-            Err(error) => return self.fail(error),
+            Err(error) => {
+                if let Some(name) = raw.words().next().filter(|name| is_authenticated && commands::find(name).is_none())
+                {
+                    self.missing.note(&[name]);
+                }
+                return self.fail(error);
+            }
         };
         self.last_command = Some(spec.name);
         match &mut self.transaction {

@@ -22,6 +22,7 @@ mod forwarding;
 mod generator;
 mod http;
 mod info;
+mod inspection;
 mod key_names;
 mod limit_refusals;
 mod limiters;

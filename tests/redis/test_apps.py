@@ -18,8 +18,7 @@ DRIVERS = {
 
 # These scenarios fail without the command. All others must pass.
 MISSING_COMMANDS = {
-    # Streams, bits and HyperLogLog.
-    "pottery/bloom_filter": "SETBIT",
+    # Streams and HyperLogLog.
     "pottery/hyperloglog": "PFADD",
     "rq/jobs": "XADD",
     # The dump format of Redis.

@@ -77,7 +77,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for load in small_keys(few).iter().chain(&large_keys(many)) {
         compare(bench, &systems, load, CLIENTS)?;
     }
-    for load in sorted_sets(few, many) {
+    for load in [sorted_sets(few, many), bitmaps()].concat() {
         compare(bench, &systems, &load, CLIENTS)?;
     }
     compare_queues(bench, &systems)?;
@@ -160,6 +160,16 @@ fn sorted_sets(keys: u64, members: u64) -> [RespLoad; 2] {
             fill: (format!("ZADD zset{}", format!(" 0 000{KEY}").repeat(100)), members),
         },
     ]
+}
+
+/// Unlike `SETBIT`, each increment changes the string. The generator's numbers begin with zeros, which no offset may.
+fn bitmaps() -> [RespLoad; 2] {
+    [("1 KB", 1_000), ("1 MB", 1_000_000)].map(|(size, bytes)| RespLoad {
+        name: format!("BITFIELD on one string of {size}"),
+        command: format!("BITFIELD bits{bytes} INCRBY u16 0 1"),
+        range: 1,
+        fill: (format!("SETBIT bits{bytes} {} 1", 8 * bytes - 1), 1),
+    })
 }
 
 fn compare_queues(bench: &mut Bench, systems: &[System]) -> Result<()> {

@@ -12,6 +12,7 @@ mod progress;
 mod separation;
 mod source;
 mod transfer;
+mod warnings;
 
 use std::path::{Path, PathBuf};
 
@@ -80,6 +81,9 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let kinship = if changes_database { Kinship::Unrelated } else { Kinship::of(&source_info, &target_info) };
     if source_info.has("cluster_enabled", "1") {
         source::note_other_masters(&mut source).await?;
+    }
+    if target_info.is_node() && !source_info.is_node() {
+        warnings::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
     let databases = source::databases(&mut source, from.database).await?;

@@ -127,7 +127,7 @@ impl<'a> Combination<'a> {
             }
             Ok(true)
         })?;
-        members.list.sort_by_score();
+        members.list.sort_by_value();
         Ok(members.list)
     }
 }

@@ -13,7 +13,12 @@ pub(super) enum KeyPositions {
     /// The first two arguments.
     TwoKeys,
     AllKeys,
+    AllButFirst,
     AllButLast,
+    /// The first argument. Patterns may lead to more keys.
+    KeyAndPatterns,
+    /// The same, and the argument after the last `STORE`.
+    KeyAndStore,
     /// Keys and values take turns.
     Pairs,
     /// The argument with this index says how many keys follow it.
@@ -32,9 +37,10 @@ impl KeyPositions {
     pub(super) fn fixed(self) -> [i64; 3] {
         match self {
             Self::NoKeys | Self::Counted(_) => [0, 0, 0],
-            Self::OneKey | Self::KeyAndCounted | Self::Channel => [1, 1, 1],
+            Self::OneKey | Self::KeyAndPatterns | Self::KeyAndStore | Self::KeyAndCounted | Self::Channel => [1, 1, 1],
             Self::TwoKeys => [1, 2, 1],
             Self::AllKeys | Self::Channels => [1, -1, 1],
+            Self::AllButFirst => [2, -1, 1],
             Self::AllButLast => [1, -2, 1],
             Self::Pairs => [1, -1, 2],
         }
@@ -44,8 +50,13 @@ impl KeyPositions {
         !matches!(self, Self::NoKeys | Self::Channel | Self::Channels)
     }
 
+    /// Whether the fixed positions don't tell all keys.
+    pub(super) fn are_movable(self) -> bool {
+        self.count_index().is_some() || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore)
+    }
+
     /// Returns the index of the argument that counts keys.
-    pub(super) fn count_index(self) -> Option<usize> {
+    fn count_index(self) -> Option<usize> {
         match self {
             Self::Counted(index) => Some(index),
             Self::KeyAndCounted => Some(1),
@@ -56,7 +67,11 @@ impl KeyPositions {
     /// Iterates over the keys or the shard channels. There are none if the number of keys is invalid.
     pub(super) fn select(self, args: Words<'_>) -> impl Iterator<Item = &[u8]> {
         let range = self.range(&args).unwrap_or_default();
-        let step = if self == Self::Pairs { 2 } else { 1 };
+        let step = match self {
+            Self::Pairs => 2,
+            Self::KeyAndStore => range.end.max(2) - 1,
+            _ => 1,
+        };
         let within = args.enumerate().take(range.end).skip(range.start).step_by(step);
         within.filter(move |(index, _)| Some(*index) != self.count_index()).map(|(_, key)| key)
     }
@@ -65,7 +80,9 @@ impl KeyPositions {
     fn range(self, args: &Words) -> Option<Range<usize>> {
         Some(match self {
             Self::NoKeys => 0..0,
-            Self::OneKey | Self::Channel => 0..1,
+            Self::OneKey | Self::KeyAndPatterns | Self::Channel => 0..1,
+            Self::KeyAndStore => 0..store_index(args.clone()).unwrap_or(0) + 1,
+            Self::AllButFirst => 1..args.len(),
             Self::TwoKeys => 0..2,
             Self::AllKeys | Self::Pairs | Self::Channels => 0..args.len(),
             Self::AllButLast => 0..args.len().checked_sub(1)?,
@@ -79,4 +96,18 @@ impl KeyPositions {
 fn counted(mut args: Words, index: usize) -> Option<Range<usize>> {
     let count = usize::try_from(integer(args.nth(index)?)?).ok()?;
     (1..=args.len()).contains(&count).then(|| index + 1..index + 1 + count)
+}
+
+/// Returns the index of the key to which `SORT` writes.
+fn store_index(args: Words) -> Option<usize> {
+    let mut options = args.enumerate().skip(1);
+    let mut found = None;
+    while let Some((_, option)) = options.next() {
+        if option.eq_ignore_ascii_case(b"store") {
+            found = options.next().map(|(index, _)| index).or(found);
+        } else if option.eq_ignore_ascii_case(b"by") || option.eq_ignore_ascii_case(b"get") {
+            options.next();
+        }
+    }
+    found
 }

@@ -1,6 +1,8 @@
 //! The commands: a [`table`] of all, and a file for each group. A command checks its arguments, in the order in which Redis
 //! does, before it changes a key.
 
+mod bitfields;
+mod bits;
 mod blocking;
 mod client;
 mod combinations;
@@ -10,6 +12,7 @@ mod elements;
 mod expiry;
 mod hashes;
 mod info;
+mod inspection;
 mod key_positions;
 mod keys;
 mod lists;
@@ -25,6 +28,7 @@ mod session;
 mod sets;
 mod slowlog;
 mod sorted_sets;
+mod sorting;
 mod strings;
 mod table;
 mod transactions;
@@ -77,6 +81,7 @@ const fn command(
 enum Group {
     Strings,
     Counters,
+    Bits,
     Keys,
     Expiry,
     Hashes,
@@ -298,7 +303,12 @@ pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
         }
         return Err(format!("unknown command '{}', with args beginning with: {quoted}", shown(name)).into());
     };
-    if spec.takes(count) { Ok(spec) } else { Err(wrong_arity(spec.name)) }
+    if !spec.takes(count) {
+        return Err(wrong_arity(spec.name));
+    }
+    // As a write, a long `SORT` would keep all other writes waiting.
+    let only_sorts = spec.key_positions == KeyPositions::KeyAndStore && spec.keys(words).count() == 1;
+    Ok(if only_sorts { find(b"sort_ro").unwrap_or(spec) } else { spec })
 }
 
 #[cfg(test)]

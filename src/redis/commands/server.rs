@@ -19,6 +19,7 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     {
         return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
     }
+    call.server.missing.note(&[call.name.as_bytes(), subcommand]);
     format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
 }
 
@@ -78,7 +79,7 @@ fn describe(spec: &CommandSpec) -> Reply {
         Access::Write | Access::Update => Some("write"),
     };
     let no_script = (!spec.is_for_scripts()).then_some("noscript");
-    let flags = [flag, no_script, spec.key_positions.count_index().and(Some("movablekeys"))].into_iter().flatten();
+    let flags = [flag, no_script, spec.key_positions.are_movable().then_some("movablekeys")].into_iter().flatten();
     let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [(); 4].map(|()| Reply::Set(Vec::new()));
@@ -90,6 +91,7 @@ fn document(spec: &CommandSpec) -> Reply {
     let group = match spec.group {
         Group::Strings | Group::Counters => "string",
         Group::Keys | Group::Expiry | Group::Scans => "generic",
+        Group::Bits => "bitmap",
         Group::Hashes => "hash",
         Group::Sets => "set",
         Group::SortedSets => "sorted-set",

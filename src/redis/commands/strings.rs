@@ -155,7 +155,7 @@ pub(super) fn msetnx(call: &mut Call) -> Result<Reply> {
     mset(call).map(|_| true.into())
 }
 
-fn bytes_of(item: Option<&Item>) -> std::borrow::Cow<'_, [u8]> {
+pub(super) fn bytes_of(item: Option<&Item>) -> std::borrow::Cow<'_, [u8]> {
     item.map(|item| item.value.bytes()).unwrap_or_default()
 }
 

@@ -6,20 +6,21 @@ use super::Flag::{
     WaitsForPeers, WaitsForPrimary,
 };
 use super::Group::{
-    Connection, Counters, Expiry, Hashes, Keys, Lists, Messages, Scans, Scripts, Server, Sets, SortedSets, Strings,
-    Transactions,
+    Bits, Connection, Counters, Expiry, Hashes, Keys, Lists, Messages, Scans, Scripts, Server, Sets, SortedSets,
+    Strings, Transactions,
 };
 use super::combinations::Output;
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
-    AllButLast, AllKeys, Channel, Channels, Counted, KeyAndCounted, NoKeys, OneKey, Pairs, TwoKeys,
+    AllButFirst, AllButLast, AllKeys, Channel, Channels, Counted, KeyAndCounted, KeyAndPatterns, KeyAndStore, NoKeys,
+    OneKey, Pairs, TwoKeys,
 };
 use super::sets::SetOperation::{Difference, Intersection, Union};
 use super::sorted_sets::RangeBy;
 use super::{
-    CommandSpec, client, combinations, command, config, counters, elements, expiry, hashes, info, keys, lists, ordered,
-    pubsub, random, replication, scans, scripting, sentinel, server, session, sets, slowlog, sorted_sets, strings,
-    transactions,
+    CommandSpec, bitfields, bits, client, combinations, command, config, counters, elements, expiry, hashes, info,
+    inspection, keys, lists, ordered, pubsub, random, replication, scans, scripting, sentinel, server, session, sets,
+    slowlog, sorted_sets, sorting, strings, transactions,
 };
 use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::End::{First, Last};
@@ -63,6 +64,20 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
     command(Counters, "incrbyfloat", 3, Update, OneKey, counters::incrbyfloat)
         .help("key amount", "Adds any number, and writes the sum as a string").causing(KeyCause::IncrByFloat),
 
+    command(Bits, "getbit", 3, Read, OneKey, bits::getbit).help("key offset", "Returns a bit"),
+    command(Bits, "setbit", 4, Update, OneKey, bits::setbit)
+        .help("key offset 0|1", "Writes a bit, and returns the old one").causing(KeyCause::SetBit),
+    command(Bits, "bitcount", -2, Read, OneKey, bits::bitcount).help("key [start end [BYTE|BIT]]", "Counts the ones"),
+    command(Bits, "bitpos", -3, Read, OneKey, bits::bitpos)
+        .help("key 0|1 [start [end [BYTE|BIT]]]", "Returns the offset of the first such bit"),
+    command(Bits, "bitop", -4, Update, AllButFirst, bits::bitop)
+        .help("AND|OR|XOR|NOT newkey key [key ...]", "Combines strings bit by bit"),
+    command(Bits, "bitfield", -2, Update, OneKey, |call| bitfields::bitfield(call, false))
+        .help("key [GET type offset|SET type offset value|INCRBY type offset amount|OVERFLOW WRAP|SAT|FAIL ...]",
+            "Reads and writes whole numbers in a string").causing(KeyCause::SetBit),
+    command(Bits, "bitfield_ro", -2, Read, OneKey, |call| bitfields::bitfield(call, true))
+        .help("key [GET type offset ...]", "Reads whole numbers in a string"),
+
     command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
     command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
     command(Keys, "exists", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
@@ -76,6 +91,15 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("key newkey [DB index] [REPLACE]", "Copies a value and its expiry").causing(KeyCause::Copy),
     command(Keys, "move", 3, Update, OneKey, keys::move_to).help("key index", "Moves a key to another database")
         .causing(KeyCause::Move),
+    command(Keys, "sort", -2, Update, KeyAndStore, |call| sorting::sort(call, false))
+        .help("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE newkey]",
+            "Sorts a list, a set or a sorted set").causing(KeyCause::SortStore),
+    command(Keys, "sort_ro", -2, Read, KeyAndPatterns, |call| sorting::sort(call, true))
+        .help("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "Like SORT without STORE"),
+    command(Keys, "memory", -2, Read, NoKeys, inspection::memory)
+        .help("USAGE key [SAMPLES count]", "Estimates the stored bytes of a key"),
+    command(Keys, "object", -2, Read, NoKeys, inspection::object)
+        .help("ENCODING key", "Returns the encoding that Redis would choose"),
 
     command(Expiry, "expire", -3, Write, OneKey, |call| expiry::set_end(call, SECONDS))
         .help("key seconds [NX|XX|GT|LT]", "Sets the time to live"),

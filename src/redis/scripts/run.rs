@@ -148,7 +148,11 @@ impl ScriptRun<'_, '_, '_> {
     fn command(&mut self, raw: &RawCommand, resp: Resp) -> Result<Reply> {
         let mut args = raw.words();
         let count = args.len();
-        let spec = args.next().and_then(commands::find).ok_or(error("Unknown Redis command called from script"))?;
+        let name = args.next().unwrap_or_default();
+        let Some(spec) = commands::find(name) else {
+            self.call.server.missing.note(&[name]);
+            return Err(error("Unknown Redis command called from script"));
+        };
         if !spec.takes(count) {
             return Err(error("Wrong number of args calling Redis command from script"));
         }

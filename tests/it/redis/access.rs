@@ -143,3 +143,18 @@ async fn a_node_with_a_certificate_speaks_only_tls() {
     client.expect(&format!("SET a {large}; GET a; GET plain; QUIT"), json!(["+OK", large, null, "+OK"]));
     assert_eq!(client.next_reply(), None);
 }
+
+#[tokio::test]
+async fn prefixes_hold_for_patterns_and_subcommands() {
+    let [shop, reader] = [("shop", "read,write"), ("reader", "read")]
+        .map(|(name, scope)| issue(&[name, "--scope", scope, "--prefix", "in/"]));
+    let (node, _file) = node_with(&[&shop, &reader]).await;
+    let mut client = client_with(&node, &shop);
+    client.call("RPUSH in/list a b; MSET in/a 2 in/b 1");
+    let refused = "SORT in/list BY out/*, SORT in/list ALPHA GET *, SORT_RO in/list ALPHA GET out/*->f, \
+        SORT in/list ALPHA STORE out, BITOP OR in/c out, BITOP OR out in/a, MEMORY USAGE out, OBJECT ENCODING out";
+    refused.split(", ").for_each(|command| client.expect_error(command, "-NOPERM"));
+    let mut reader = client_with(&node, &reader);
+    assert_eq!(reader.call("SORT in/list BY in/* GET # GET in/* GET store"), json!(["b", "1", null, "a", "2", null]));
+    reader.expect_error("SORT in/list ALPHA STORE in/sorted", "lacks the scope 'write'");
+}

@@ -248,3 +248,16 @@ async fn the_page_moves_a_redis_in_and_back() {
     assert_eq!(screen.matches(&format!("\r\x1b[Kcopied {keys} keys")).count(), 3, "{screen}");
     assert!(screen.contains(&format!("[{}]   0 %  1 of {keys} keys", "-".repeat(24))), "{screen}");
 }
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn missing_commands_and_eviction_are_named() {
+    let (redis, node) = (RealRedis::start(&["--maxmemory-policy", "allkeys-lru"]).await, RedisNode::start(&[]).await);
+    redis.client().call("SETBIT flags 7 1; LASTSAVE; CLIENT ID");
+    copy(redis.port, node.port).printed();
+    redis.client().call("GEOADD places 13 52 Berlin; FUNCTION LIST; CONFIG SET maxmemory 1gb");
+    let run = copy(redis.port, node.port);
+    assert!(run.err.contains("a node lacks: FUNCTION, GEOADD\n"), "{run:?}");
+    assert!(run.err.contains("evicts keys (allkeys-lru)") && run.code == Some(0), "{run:?}");
+    node.client().expect("GETBIT flags 7; ZCARD places", json!([1, 1]));
+}

@@ -90,6 +90,8 @@ fn normalized(command: &str, reply: &Value) -> Value {
         }
         // Redis has no replicas.
         "wait" if reply.as_u64().is_some_and(|peers| peers <= 2) => shape(reply),
+        // The estimates differ, and the encoding of Redis depends on the history of a key.
+        "memory" | "object" => shape(reply),
         "client" if reply.is_number() => shape(reply),
         _ => reply.clone(),
     }
@@ -270,6 +272,7 @@ async fn unusual_bytes_get_the_replies_of_redis() {
            KEYS ?
            KEYS db1/*
            GET """#,
+        "RPUSH w a b c d\nMSET wa x wb '' wc y\nSORT w BY w* ALPHA\nHSET hb f -1\nSORT w BY h*->f DESC\nSORT w BY w*",
         "HSET h a 1\nHDEL h a\nWATCH h\nDEL h\nMULTI\nEXEC",
     ];
     let mut differences = Vec::new();

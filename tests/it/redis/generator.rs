@@ -56,6 +56,16 @@ const ORDERED_FORMS: &str = "
     zadd names 0 E 0 E [0+E], zrangebylex|zrevrangebylex names A A [limit+I+I|limit+I+I|withscores], zlexcount names A A,
     zrange names A A bylex [rev|limit+I+I|byscore], zremrangebylex names A A, zrangestore Z names A A bylex [rev]";
 
+/// Bits, and `SORT`. Redis promises no order for equal texts after `BY … ALPHA`, nor for a set that it does not sort.
+const BIT_AND_SORT_FORMS: &str = "
+    setbit bits|K O 0|1|1|1|2|x, getbit bits|K O, bitcount bits|K, bitcount bits|K I I|O [bit|byte|x], get|del bits,
+    bitpos bits|K 0|1|0|1|2|x [I], bitpos bits|K 0|1 I I|O bit|bit|byte|x, bitop and|or|xor|not|x bits|K bits|K [bits|K],
+    bitfield|bitfield_ro bits|K [get+Y+O|get+Y+O|set+Y+O+J], bitfield bits|K set+Y+O+J|incrby+Y+O+J|get+Y,
+    bitfield bits overflow wrap|sat|fail|sat|fail|x set+Y+O+J|incrby+Y+O+J [get+Y+O|set+Y+O+J|incrby+Y+O+J],
+    rpush|sadd numbers J J [J], sort|sort_ro numbers [desc|asc|alpha|limit+I+I|get+#|store+L|limit+1],
+    sort L|G|Z alpha [desc|limit+I+I|get+#|get+*|get+H|store+L], sort L|Z by nothing [desc|limit+I+I|get+H|store+L],
+    sort G by nothing store L [desc|limit+I+I], sort numbers by X [desc|get+X|limit+I+I], mset 1.1|1.2|1.-3 J";
+
 /// Commands that would wait outside a transaction.
 const BLOCKING_FORMS: &str = "
     blpop|brpop L [L] T, bzpopmin|bzpopmax Z [Z] T, blmove L L left|right left|right|up T, brpoplpush L L T,
@@ -64,7 +74,8 @@ const BLOCKING_FORMS: &str = "
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
     hello 2|3|3|4|x [setname+n|auth+default+x], hello|reset|exec|discard, client getname|id|setname+V,
-    config get databases|timeout|maxmemory-p?licy, command+count|info+cluster|pubsub+numpat";
+    config get databases|timeout|maxmemory-p?licy, command+count|info+cluster|pubsub+numpat,
+    memory usage K|G|L [samples+I|x], object encoding K|G|L";
 
 /// Keys that are stored under another name, and text that looks like such a name.
 const UNUSUAL_KEYS: [&str; 6] = [EMPTY, BINARY, "db1/a", "\u{1a}empty", "db1\u{1a}2Fa", "a\u{1a}"];
@@ -87,6 +98,7 @@ impl Generator {
             let forms = match self.random.below(100) {
                 0..6 => ADDING_FORMS,
                 6..50 => FORMS,
+                50..60 => BIT_AND_SORT_FORMS,
                 _ => ORDERED_FORMS,
             };
             self.command(forms)
@@ -168,6 +180,11 @@ impl Generator {
             "B" => "-inf -inf +inf +inf (-inf (inf 0 1 (1 2 (2 -3 0.1 (0.3 1500",
             "A" if self.random.percent(10) => return "(".to_owned() + &"long".repeat(300) + self.choose("a b", ' '),
             "A" => "- - - + + + [a (a [ab (b [b [1 [ ( [long a +a",
+            "O" => "0 0 1 3 7 8 9 15 16 30 63 100 #0 #1 #3 -1 x 4294967296",
+            "Y" => "u1 i1 u4 i5 u8 i8 u16 i16 i32 u63 i63 i64 u64 i0 U8",
+            "J" => "0 1 1 2 -1 -3 7 100 127 -128 255 256 65535 4611686018427387904 -4611686018427387904",
+            "H" => "*->a *->b *b *-> a*->ab",
+            "X" => "1.*",
             "T" => "0 0 0 1 0.01 -1 x",
             "N" => "0 1 2 5 -1 -2 -9 +1 01 -0 1.0 x 9223372036854775807 -9223372036854775808 9223372036854775808",
             "R" => "0 -0 1 -3 0.5 -.25 +2. 1.50 5e3 125E-3 inf -inf nan x 1e . -",
@@ -186,7 +203,7 @@ impl Generator {
                 // In Redis, one star matches the empty key, but several stars don't.
                 return if pattern.bytes().all(|byte| byte == b'*') { "*".to_owned() } else { pattern };
             }
-            "float" | "urn" | "names" | "default" => word,
+            "float" | "urn" | "bits" | "numbers" | "names" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),
             _ => word,
         };

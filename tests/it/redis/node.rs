@@ -110,7 +110,7 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
     ];
     let node = RedisNode::start(&limits).await;
     let (mut client, key, value) = (node.client(), "k".repeat(64), "v".repeat(1_024));
-    client.call(&format!("SET {key} {value}"));
+    client.call(&format!("SET {key} {value}; SETBIT {key} 8191 1; BITFIELD {key} SET u8 8184 1"));
     let cases = [
         (format!("MSET a 1 {key}k 1"), "CAUSEWAY_MAX_KEY_BYTES"),
         (format!("MSET a 1 b {value}v"), "CAUSEWAY_MAX_VALUE_BYTES"),
@@ -118,6 +118,8 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
         (format!("HSET h a 1 {value}v 1"), "CAUSEWAY_MAX_VALUE_BYTES"),
         (format!("SADD s a {value}v"), "CAUSEWAY_MAX_VALUE_BYTES"),
         (format!("APPEND {key} v"), "CAUSEWAY_MAX_VALUE_BYTES"),
+        ("SETBIT a 8192 1".to_owned(), "CAUSEWAY_MAX_VALUE_BYTES"),
+        ("BITFIELD a SET u8 0 1 SET u8 8185 1".to_owned(), "CAUSEWAY_MAX_VALUE_BYTES"),
         ("SETRANGE a 9223372036854775807 v".to_owned(), "CAUSEWAY_MAX_VALUE_BYTES"),
         ("MULTI; MSET a 1 b 1; MSET c 1 d 1; EXEC".to_owned(), "CAUSEWAY_MAX_ENTRIES"),
         ("MGET a b c d".to_owned(), "CAUSEWAY_MAX_ENTRIES"),

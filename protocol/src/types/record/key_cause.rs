@@ -27,6 +27,8 @@ pub enum KeyCause {
     Move = 18,
     Copy = 19,
     Flush = 20,
+    SetBit = 21,
+    SortStore = 22,
 }
 
 impl KeyCause {
@@ -36,7 +38,7 @@ impl KeyCause {
         let all = [
             Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
             ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
-            Rename, Move, Copy, Flush,
+            Rename, Move, Copy, Flush, SetBit, SortStore,
         ];
         all.into_iter().find(|cause| *cause as u8 == number)
     }

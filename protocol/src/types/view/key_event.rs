@@ -50,6 +50,7 @@ impl KeyEvent {
             KeyCause::ZUnionStore => (b'z', "zunionstore"),
             KeyCause::ZDiffStore => (b'z', "zdiffstore"),
             KeyCause::ZRangeStore => (b'z', "zrangestore"),
+            KeyCause::SortStore => (b'l', "sortstore"),
             KeyCause::Rename => (b'g', "rename_to"),
             KeyCause::Move => (b'g', "move_to"),
             KeyCause::Copy => (b'g', "copy_to"),
@@ -63,6 +64,7 @@ impl KeyEvent {
         let (class, name) = match cause {
             KeyCause::Append => (b'$', "append"),
             KeyCause::SetRange => (b'$', "setrange"),
+            KeyCause::SetBit => (b'$', "setbit"),
             KeyCause::IncrByFloat => return Some(Self::INCRBYFLOAT),
             KeyCause::HIncrByFloat => return Some(Self::HINCRBYFLOAT),
             KeyCause::SPop => (b's', "spop"),

@@ -1,0 +1,151 @@
+//! `SORT` and `SORT_RO`. The token must cover each key that a pattern leads to.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, ElementList, Grouping};
+use crate::redis::error::{Result, SYNTAX, error};
+use crate::redis::numbers::lenient_double;
+use crate::redis::reply::Reply;
+use crate::types::CollectionType::{self, Hash, List, Set, SortedSet};
+use crate::types::{DataType, Element, End, Item, KeyspaceError, Score, Span};
+
+/// The memory of a value that `GET` has found, without its bytes.
+const FOUND_BYTES: usize = 64;
+
+#[derive(Default)]
+struct SortOptions<'a> {
+    by: Option<&'a [u8]>,
+    /// Whether a pattern after `BY` has no star.
+    keeps_order: bool,
+    gets: Vec<&'a [u8]>,
+    is_descending: bool,
+    is_alphabetic: bool,
+    offset: usize,
+    count: Option<usize>,
+    target: Option<Cow<'a, str>>,
+}
+
+impl<'a> SortOptions<'a> {
+    fn take(call: &mut Call<'a, '_>, is_read_only: bool) -> Result<Self> {
+        let mut options = Self::default();
+        while let Some(word) = call.option() {
+            match &word[..] {
+                "asc" | "desc" => options.is_descending = word == "desc",
+                "alpha" => options.is_alphabetic = true,
+                "limit" if call.args.len() >= 2 => {
+                    options.offset = call.integer()?.try_into().unwrap_or(0);
+                    options.count = call.integer()?.try_into().ok();
+                }
+                "store" if !is_read_only => options.target = Some(call.key()?),
+                "by" => options.keeps_order |= !options.by.insert(call.bytes()?).contains(&b'*'),
+                "get" => options.gets.push(call.bytes()?),
+                _ => return Err(SYNTAX),
+            }
+        }
+        Ok(options)
+    }
+
+    /// Returns bytes that have the order of the element.
+    fn weight(&self, call: &Call, element: &[u8]) -> Result<Vec<u8>> {
+        let found = match self.by {
+            None if self.is_alphabetic => return Ok(Vec::new()),
+            None => Some(element.into()),
+            Some(pattern) => look_up(call, pattern, element)?,
+        };
+        if self.is_alphabetic {
+            // A missing value comes before an empty one.
+            return Ok(found.map_or(Vec::new(), |text| [&[1], &*text].concat()));
+        }
+        let score = found.map_or(Some(Score::ZERO), |text| Score::new(lenient_double(&text)?));
+        Ok(score.ok_or(error("One or more scores can't be converted into double"))?.to_bytes().into())
+    }
+
+    /// Returns the elements within the limit, in their order.
+    fn select(&self, call: &Call, key: &str, kind: CollectionType) -> Result<ElementList> {
+        let text = |element: Element| if kind == List { element.value } else { element.name };
+        let count = self.count.unwrap_or(usize::MAX);
+        let mut list = ElementList::new(Columns::NamesAndValues);
+        if self.keeps_order && kind != Set {
+            let from = if self.is_descending { End::Last } else { End::First };
+            for element in call.keys.span_after(key, &Span::all(kind), from, self.offset as u64)?.take(count) {
+                list.push(call.turn, &text(element?), &[])?;
+            }
+            return Ok(list);
+        }
+        for element in call.keys.elements_in_redis_order(key, kind)? {
+            let element = text(element?);
+            let weight = if self.keeps_order { Vec::new() } else { self.weight(call, &element)? };
+            list.push(call.turn, &element, &weight)?;
+        }
+        // A set has no order to keep, so Redis stores it in the order of the names.
+        if !self.keeps_order || self.target.is_some() {
+            list.sort_by_value();
+            if self.is_descending {
+                list.reverse();
+            }
+        }
+        list.keep(self.offset, count);
+        Ok(list)
+    }
+}
+
+/// Returns the string that `prefix*suffix` names for an element, or the field of `prefix*suffix->field`. `#` is the element.
+fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<Arc<[u8]>>> {
+    if pattern == b"#" {
+        return Ok(Some(element.into()));
+    }
+    let Some(star) = memchr::memchr(b'*', pattern) else { return Ok(None) };
+    let rest = &pattern[star + 1..];
+    let arrow = memchr::memmem::find(rest, b"->").filter(|arrow| arrow + 2 < rest.len());
+    let name = [&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat();
+    let key = call.key_in(call.session.database, &name)?;
+    let Some(arrow) = arrow else {
+        return Ok(call.keys.get(&key)?.filter(Item::is_string).map(|item| item.value.bytes().into()));
+    };
+    match call.keys.element(&key, Hash, &rest[arrow + 2..]) {
+        Err(KeyspaceError::WrongType) => Ok(None),
+        field => Ok(field?),
+    }
+}
+
+pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
+    let key = call.key()?;
+    let options = SortOptions::take(call, is_read_only)?;
+    let mut elements = match call.keys.outline(&key)?.map(|outline| outline.data_type) {
+        None => ElementList::new(Columns::Names),
+        Some(DataType::Collection(kind @ (List | Set | SortedSet))) => options.select(call, &key, kind)?,
+        Some(_) => return Err(KeyspaceError::WrongType.into()),
+    };
+    if options.gets.is_empty() {
+        elements.columns = Columns::Names;
+        return match &options.target {
+            Some(target) => store(call, target, elements.len(), elements.names()),
+            None => Ok(elements.grouped(Grouping::Flat)),
+        };
+    }
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    for element in elements.names() {
+        for pattern in &options.gets {
+            call.turn.check_reply(bytes)?;
+            call.keys.step(pattern.len())?;
+            let value = look_up(call, pattern, element)?;
+            bytes += FOUND_BYTES + value.as_deref().map_or(0, <[u8]>::len);
+            values.push(value);
+        }
+    }
+    match &options.target {
+        Some(target) => store(call, target, values.len(), values.iter().map(|it| it.as_deref().unwrap_or_default())),
+        None => Ok(Reply::array(values)),
+    }
+}
+
+fn store<'v>(call: &mut Call, key: &str, count: usize, values: impl Iterator<Item = &'v [u8]>) -> Result<Reply> {
+    call.keys.check_room_for(count)?;
+    call.keys.delete(key)?;
+    for value in values {
+        call.keys.push(key, End::Last, value)?;
+    }
+    Ok(count.into())
+}
