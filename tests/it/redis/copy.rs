@@ -136,7 +136,8 @@ async fn what_is_left_out_is_named_and_the_rest_is_copied() {
         "left out database 16 with 1 key: ERR DB index is out of range",
     ];
     assert!(lines[0].starts_with("copied 1 key in "), "{out}");
-    assert_eq!((code, &lines[1..], &*err), (Some(1), &expected[..], "causeway: the copy is incomplete: 4 omissions\n"));
+    assert_eq!((code, &lines[1..]), (Some(1), &expected[..]));
+    assert!(err.ends_with("a node lacks: XADD\ncauseway: the copy is incomplete: 4 omissions\n"), "{err}");
     assert_eq!(node.client().call("KEYS *"), json!(["fine"]));
     assert!((900..=1_000).contains(&node.client().call("TTL fine").as_i64().unwrap()));
 }

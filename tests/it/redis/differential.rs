@@ -163,6 +163,20 @@ async fn long_run_of_forwarded_commands_gets_the_replies_of_redis() {
     compare_at_follower(COMMANDS).await;
 }
 
+/// These need a Redis of their own: after any float out of range, it refuses to sort numbers until it has parsed another.
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn numbers_are_sorted_as_in_redis() {
+    const FORMS: &str = "rpush|sadd numbers J J [J], del numbers, set 1.1|1.2|1.-3 J|J|0.5|x,
+        sort|sort_ro numbers [desc|asc|alpha|limit+I+I|get+#|store+bits|limit+1], lrange bits 0 -1,
+        sort numbers by X|X|nothing [desc|get+X|limit+I+I]";
+    let servers = Servers::start().await;
+    let (mut clients, mut generator) = (servers.clients(), Generator::new(Random::seed("sort")));
+    for _ in 0..300 {
+        compare(&mut clients, &[(); 10].map(|()| generator.one_of(FORMS)), false).unwrap();
+    }
+}
+
 /// Of the generator's databases, 0 and 15 are ordered, and 1 is local.
 async fn compare_at_follower(commands: usize) {
     let nodes = OrderedNodes::start(&[("CAUSEWAY_REDIS_ORDERED", "0,2,15")]).await;

@@ -56,15 +56,14 @@ const ORDERED_FORMS: &str = "
     zadd names 0 E 0 E [0+E], zrangebylex|zrevrangebylex names A A [limit+I+I|limit+I+I|withscores], zlexcount names A A,
     zrange names A A bylex [rev|limit+I+I|byscore], zremrangebylex names A A, zrangestore Z names A A bylex [rev]";
 
-/// Bits, and `SORT`. Redis promises no order for equal texts after `BY … ALPHA`, nor for a set that it does not sort.
+/// Bits, and `SORT` by text. Redis promises no order for equal texts after `BY … ALPHA`, nor for a set that it does not sort.
 const BIT_AND_SORT_FORMS: &str = "
     setbit bits|K O 0|1|1|1|2|x, getbit bits|K O, bitcount bits|K, bitcount bits|K I I|O [bit|byte|x], get|del bits,
     bitpos bits|K 0|1|0|1|2|x [I], bitpos bits|K 0|1 I I|O bit|bit|byte|x, bitop and|or|xor|not|x bits|K bits|K [bits|K],
     bitfield|bitfield_ro bits|K [get+Y+O|get+Y+O|set+Y+O+J], bitfield bits|K set+Y+O+J|incrby+Y+O+J|get+Y,
     bitfield bits overflow wrap|sat|fail|sat|fail|x set+Y+O+J|incrby+Y+O+J [get+Y+O|set+Y+O+J|incrby+Y+O+J],
-    rpush|sadd numbers J J [J], sort|sort_ro numbers [desc|asc|alpha|limit+I+I|get+#|store+L|limit+1],
-    sort L|G|Z alpha [desc|limit+I+I|get+#|get+*|get+H|store+L], sort L|Z by nothing [desc|limit+I+I|get+H|store+L],
-    sort G by nothing store L [desc|limit+I+I], sort numbers by X [desc|get+X|limit+I+I], mset 1.1|1.2|1.-3 J";
+    sort|sort_ro L|G|Z alpha [desc|limit+I+I|get+#|get+*|get+H|store+L], sort G by nothing store L [desc|limit+I+I],
+    sort names by nothing [desc|limit+I+I|get+H|store+L]";
 
 /// Commands that would wait outside a transaction.
 const BLOCKING_FORMS: &str = "
@@ -98,7 +97,8 @@ impl Generator {
             let forms = match self.random.below(100) {
                 0..6 => ADDING_FORMS,
                 6..50 => FORMS,
-                50..60 => BIT_AND_SORT_FORMS,
+                // With a word less, `SORT` could have no promised order.
+                50..60 => return self.one_of(BIT_AND_SORT_FORMS),
                 _ => ORDERED_FORMS,
             };
             self.command(forms)

@@ -23,6 +23,8 @@ impl RealRedis {
         let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
         let mut command = Command::new("redis-server");
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).args(options);
+        // `SORT … ALPHA` follows the locale.
+        command.env("LC_ALL", "C");
         let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
         let redis = Self { port, process, _directory: directory };
         until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
