@@ -33,6 +33,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// then stays under Docker's ten seconds.
 const RESIGN_PATIENCE: Duration = Duration::from_secs(3);
 const STOP_PATIENCE: Duration = Duration::from_secs(4);
+/// A node that lacks more of the primary's ops forwards no write. It applies so many in about a second.
+const MAX_LACKED_OPS: u64 = 100_000;
 /// How many errands wait for one peer. More clients wait for a place.
 const MAX_ERRANDS: usize = 1_024;
 
@@ -112,12 +114,23 @@ impl NodeHandle {
             let gate = self.shared.ordering.gate.read().await;
             self.check_takes_part()?;
             match self.try_open(Some(gate)) {
-                Ok(write) => return Ok(write),
+                Ok(write) if !write.primary.is_some_and(|link| self.is_far_behind(link)) => return Ok(write),
                 Err(Route::NoMajority) => return Err(OrderRefusal::NoMajority),
                 Err(Route::OlderPeer(node)) => return Err(OrderRefusal::OlderPeer(node)),
-                Err(_) => drop(timeout(CHECK_INTERVAL, standing.changed()).await),
+                Ok(_) | Err(_) => {}
             }
+            let _ = timeout(CHECK_INTERVAL, standing.changed()).await;
         }
+    }
+
+    /// Whether a reply would have to wait long for the primary's ops. Its client could time out meanwhile, and lose a job
+    /// that the primary has taken for it.
+    fn is_far_behind(&self, primary: LinkId) -> bool {
+        let view = self.shared.view.borrow();
+        let theirs = view.links[primary.0].vector.iter().flat_map(VersionVector::entries);
+        let lacked =
+            theirs.map(|last| last.counter.saturating_sub(view.ancestry.covered_up_to(&view.vector, last.origin)));
+        lacked.fold(0, u64::saturating_add) > if self.is_receiving_state() { 0 } else { MAX_LACKED_OPS }
     }
 
     fn check_takes_part(&self) -> Result<(), OrderRefusal> {

@@ -1,6 +1,7 @@
 //! What clients see when the primary goes.
 
 use std::collections::BTreeSet;
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -9,6 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{ALL, OrderedNodes};
+use crate::redis::SHORT_LOG_BYTES;
 use crate::redis::client::{Client, assert_error, encode, is_error};
 use crate::support::until;
 
@@ -82,6 +84,32 @@ async fn node_that_stops_still_takes_the_ops_that_its_clients_wait_for() {
     nodes.cluster.heal();
     assert_eq!(client.reply(), "+OK");
     assert!(nodes.cluster.nodes[stopping].ended().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for a state transfer"]
+async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
+    let log_bytes = SHORT_LOG_BYTES.to_string();
+    let settings = [ALL, ("CAUSEWAY_LOG_MAX_BYTES", &log_bytes), ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")];
+    let mut nodes = OrderedNodes::start(&settings).await;
+    let [behind, other] = nodes.followers;
+    nodes.cluster.nodes[behind].crash();
+    let mut producer = nodes.client(nodes.primary);
+    for _ in 0..28 {
+        producer.call(&format!("RPUSH jobs{}", format!(" {}", "j".repeat(8 << 10)).repeat(32)));
+    }
+    for node in [nodes.primary, other] {
+        nodes.cluster.api(node).until_trimmed(SHORT_LOG_BYTES).await;
+    }
+    nodes.cluster.nodes[behind] = nodes.cluster.launches[behind].start();
+    let node = &nodes.cluster.nodes[behind];
+    until(async || node.log_of_this_start().find("is the primary"), async || node.log()).await;
+    node.api.until_metric("causeway_state_transfer_receiving", |transfers| transfers > 0.0).await;
+    let mut worker = nodes.follower();
+    worker.send(&encode("LPOP jobs"));
+    worker.stream.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(worker.next_reply(), None);
+    assert_eq!(producer.call("RPUSH jobs last"), 28 * 32 + 1);
 }
 
 /// Returns the first reply that a command gets. It is sent again for as long as it is in doubt.
