@@ -224,6 +224,16 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
+    /// Stops the node until it gets `SIGCONT`. On a busy machine, its threads go on for a while after the signal.
+    pub(crate) async fn freeze(&self) {
+        self.signal(Signal::STOP);
+        let is_stopped = |thread: fs::DirEntry| {
+            fs::read_to_string(thread.path().join("status")).is_ok_and(|status| status.contains("State:\tT"))
+        };
+        let threads = || fs::read_dir(format!("/proc/{}/task", self.id())).unwrap().flatten();
+        until(async || threads().all(is_stopped).then_some(()), async || "the node does not stop".into()).await;
+    }
+
     /// Waits until the node has exited.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let child = &mut self.child;

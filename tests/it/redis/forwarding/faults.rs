@@ -57,7 +57,7 @@ async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
     let mut nodes = OrderedNodes::start(&[ALL]).await;
     let mut client = nodes.follower();
     client.call("RPUSH log first");
-    nodes.cluster.nodes[nodes.primary].signal(Signal::STOP);
+    nodes.cluster.nodes[nodes.primary].freeze().await;
     client.send(&encode("LLEN log; RPUSH log doubtful; PING; RPUSH log never"));
     assert_eq!([client.next_reply(), client.next_reply()], [Some(json!(1)), None]);
     assert_eq!(nodes.batches(nodes.followers[0], "in-doubt").await, 1);

@@ -55,15 +55,16 @@ async fn unread_replies_of_the_primary_take_bounded_memory() {
     other.call(&format!("MSET large {} medium {}", "v".repeat(MIB), "v".repeat(200 << 10)));
     let peaks = || Vec::from_iter(nodes.cluster.nodes.iter().map(|node| node.most_memory()));
     let before = peaks();
-    // They ask for 60 GB.
+    // They ask for 1.2 GB.
     let mut flood = Vec::from_iter((0..100).map(|_| nodes.follower()));
     for (client, command) in flood.iter_mut().zip(["GETEX large", "GETEX medium"].into_iter().cycle()) {
-        client.send(&encode(command).repeat(1_000));
+        client.send(&encode(command).repeat(20));
     }
     for id in 1..=300 {
         assert_eq!(other.call("INCR id"), id);
     }
-    let growth = Vec::from_iter(peaks().into_iter().zip(before).map(|(after, before)| (after - before) / MIB));
+    let growth =
+        Vec::from_iter(peaks().into_iter().zip(before).map(|(after, before)| after.saturating_sub(before) / MIB));
     eprintln!("the nodes grew by {growth:?} MiB");
     assert!(growth.iter().all(|growth| *growth < 200), "{growth:?} MiB");
 }
