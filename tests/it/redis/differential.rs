@@ -71,6 +71,15 @@ fn without_negative_zero(reply: &Value) -> Value {
     }
 }
 
+/// From 1e17 on, `ZSCAN` of Redis prints a score with or without an exponent, by the encoding of its sorted set.
+fn with_uniform_scores(page: &Value) -> Value {
+    let uniform = |(index, item): (usize, &Value)| match item.as_str().map(str::parse::<f64>) {
+        Some(Ok(score)) if index % 2 == 1 && score.is_finite() && score.abs() >= 1e17 => json!(score),
+        _ => item.clone(),
+    };
+    page.as_array().into_iter().flatten().enumerate().map(uniform).collect()
+}
+
 /// Removes from a reply what Redis does not promise. These collections may outgrow their order; see [`small_collections`].
 fn normalized(command: &str, reply: &Value) -> Value {
     let name = name_of(command);
@@ -84,7 +93,8 @@ fn normalized(command: &str, reply: &Value) -> Value {
         }
         "hgetall" => json!([shape(reply), sorted(reply, 2)]),
         "scan" | "sscan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
-        "hscan" | "zscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
+        "zscan" => json!([shape(reply), reply[0], sorted(&with_uniform_scores(&reply[1]), 2)]),
+        "hscan" => json!([shape(reply), reply[0], sorted(&reply[1], 2)]),
         "hrandfield" | "srandmember" | "zrandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => {
             shape(reply)
         }
