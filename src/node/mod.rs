@@ -66,7 +66,7 @@ pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals};
 pub use transaction::{KeyReader, TransactionOp};
 pub use versions::OlderPeer;
-pub use waiters::Waiter;
+pub use waiters::{Awaited, Waiter};
 pub use waiting::{NotReached, OriginGap};
 pub use writers::TRANSACTION_STACK_BYTES;
 

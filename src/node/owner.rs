@@ -394,6 +394,7 @@ impl Owner {
             self.waiting.warnings.concurrent_ordered_write(&visible.op, other);
         }
         self.events.deliver(visible.op.dot);
+        self.waiters.visible(&visible.op.entries);
         if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
             sink.deliver(messages);
         }

@@ -1,4 +1,4 @@
-//! Clients that wait for an element of a list or a sorted set. Each key has a queue of them, and only the first may take an
+//! Clients that wait for an element. Each key has a queue for each thing that they await, and only the first may take an
 //! element. The node wakes it when the key has changed, and when the waiter before it has left.
 //!
 //! A waiter enters and takes its element inside a transaction. So it misses no write: an earlier one is part of the state that
@@ -6,6 +6,8 @@
 //!
 //! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile the next one has the turn, but only for
 //! further elements.
+//!
+//! The readers of a stream take nothing, and read snapshots. So the node wakes all of them, and only when a change is visible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -17,8 +19,19 @@ use tokio::sync::Notify;
 use super::NodeHandle;
 use crate::types::{CollectionType, ElementEntry, Entry, Key};
 
-/// The waiters of one key, by the type that they wait for and by ticket.
-type WaiterQueue = BTreeMap<(CollectionType, u64), QueuedWaiter>;
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Awaited {
+    /// To pop it.
+    Element(CollectionType),
+    /// An entry of a stream, from this consumer group.
+    Delivery(Arc<[u8]>),
+    /// An entry of a stream, only to read it.
+    Entry,
+}
+
+/// By ticket.
+type WaiterQueue = BTreeMap<u64, QueuedWaiter>;
+type KeyQueues = BTreeMap<Awaited, WaiterQueue>;
 
 struct QueuedWaiter {
     signal: Arc<Notify>,
@@ -27,53 +40,76 @@ struct QueuedWaiter {
 
 #[derive(Default)]
 pub(super) struct KeyWaiters {
-    queues: Mutex<HashMap<Key, WaiterQueue>>,
+    queues: Mutex<HashMap<Key, KeyQueues>>,
     next_ticket: AtomicU64,
 }
 
 /// A place in the queues of some keys. It is left on drop.
 pub struct Waiter {
     waiters: Arc<KeyWaiters>,
-    kind: CollectionType,
+    awaited: Awaited,
     ticket: u64,
     keys: Vec<Key>,
     signal: Arc<Notify>,
 }
 
-fn first(queue: &WaiterQueue, kind: CollectionType) -> Option<(u64, &Notify)> {
-    let mut waiters = queue.range((kind, 0)..=(kind, u64::MAX));
-    waiters.find(|(_, waiter)| !waiter.is_fetching).map(|((_, ticket), waiter)| (*ticket, &*waiter.signal))
+fn first(queue: &WaiterQueue) -> Option<(u64, &Notify)> {
+    queue.iter().find(|(_, waiter)| !waiter.is_fetching).map(|(ticket, waiter)| (*ticket, &*waiter.signal))
 }
 
 fn wake_first(queue: &WaiterQueue) {
-    CollectionType::ALL.into_iter().filter_map(|kind| first(queue, kind)).for_each(|(_, signal)| signal.notify_one());
+    if let Some((_, signal)) = first(queue) {
+        signal.notify_one();
+    }
+}
+
+fn wake_takers(queues: &KeyQueues) {
+    queues.range(..Awaited::Entry).for_each(|(_, queue)| wake_first(queue));
+}
+
+fn wake_readers(queues: &KeyQueues) {
+    queues.get(&Awaited::Entry).into_iter().flatten().for_each(|(_, reader)| reader.signal.notify_one());
 }
 
 impl KeyWaiters {
-    /// Wakes the first waiters of the keys of an op. Even a delete can uncover a list, which a concurrent value had hidden.
+    /// Wakes the first waiters of the keys of a staged op.
     pub(super) fn changed(&self, entries: &[Entry]) {
+        self.wake(entries, ElementEntry::is_pop, wake_takers);
+    }
+
+    /// Wakes the readers of the keys of a visible op.
+    pub(super) fn visible(&self, entries: &[Entry]) {
+        self.wake(entries, |element| element.name.is_note(), wake_readers);
+    }
+
+    /// Skips an entry only if it has elements, and all are irrelevant. Even a delete can uncover a collection, which a concurrent
+    /// value had hidden.
+    fn wake(&self, entries: &[Entry], is_irrelevant: fn(&ElementEntry) -> bool, wake: fn(&KeyQueues)) {
         let queues = self.queues.lock();
-        let only_pops = |entry: &Entry| !entry.elements.is_empty() && entry.elements.iter().all(ElementEntry::is_pop);
-        let entries = entries.iter().take_while(|_| !queues.is_empty()).filter(|entry| !only_pops(entry));
-        entries.filter_map(|entry| queues.get(&entry.key)).for_each(wake_first);
+        let matters = |entry: &&Entry| entry.elements.is_empty() || !entry.elements.iter().all(is_irrelevant);
+        let entries = entries.iter().take_while(|_| !queues.is_empty()).filter(matters);
+        entries.filter_map(|entry| queues.get(&entry.key)).for_each(wake);
     }
 
     pub(super) fn all_changed(&self) {
-        self.queues.lock().values().for_each(wake_first);
+        for queues in self.queues.lock().values() {
+            wake_takers(queues);
+            wake_readers(queues);
+        }
     }
 }
 
 impl NodeHandle {
     /// Returns a waiter that comes after all present ones. It is in no queue until it [enters](Waiter::enter).
-    pub fn waiter(&self, keys: Vec<Key>, kind: CollectionType) -> Waiter {
+    pub fn waiter(&self, keys: Vec<Key>, awaited: Awaited) -> Waiter {
         let waiters = self.shared.waiters.clone();
         let ticket = waiters.next_ticket.fetch_add(1, Ordering::Relaxed);
-        Waiter { waiters, kind, ticket, keys, signal: Arc::default() }
+        Waiter { waiters, awaited, ticket, keys, signal: Arc::default() }
     }
 
     /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
-    pub fn has_turn(&self, key: &str, kind: CollectionType, waiter: Option<&Waiter>) -> bool {
-        let first = self.shared.waiters.queues.lock().get(key).and_then(|queue| Some(first(queue, kind)?.0));
+    pub fn has_turn(&self, key: &str, awaited: &Awaited, waiter: Option<&Waiter>) -> bool {
+        let first = self.shared.waiters.queues.lock().get(key).and_then(|queues| Some(first(queues.get(awaited)?)?.0));
         first.is_none_or(|first| waiter.is_some_and(|waiter| waiter.ticket <= first))
     }
 }
@@ -83,33 +119,33 @@ impl Waiter {
         &self.keys
     }
 
-    pub fn kind(&self) -> CollectionType {
-        self.kind
+    pub fn awaited(&self) -> &Awaited {
+        &self.awaited
     }
 
     /// Returns how many waiters before this one fetch an element of the key; `None` if one before it still waits.
     pub fn fetchers_before(&self, key: &str) -> Option<usize> {
         let queues = self.waiters.queues.lock();
-        let before = queues.get(key)?.range((self.kind, 0)..(self.kind, self.ticket));
+        let before = queues.get(key)?.get(&self.awaited)?.range(..self.ticket);
         before.map(|(_, waiter)| waiter.is_fetching.then_some(1)).sum()
     }
 
     /// Enters the queues as one that fetches or waits, and wakes those who have the turn then.
     pub fn set_fetching(&self, is_fetching: bool) {
-        let mut queues = self.waiters.queues.lock();
-        for key in &self.keys {
-            let queue = queues.entry(key.clone()).or_default();
-            queue.insert((self.kind, self.ticket), QueuedWaiter { signal: self.signal.clone(), is_fetching });
-            wake_first(queue);
-        }
+        self.enter_as(is_fetching, wake_first);
     }
 
     /// Enters the queues of its keys, unless it is in them. A waiter that enters again has its old place.
     pub fn enter(&self) {
+        self.enter_as(false, |_| {});
+    }
+
+    fn enter_as(&self, is_fetching: bool, then: fn(&WaiterQueue)) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
-            let waiter = QueuedWaiter { signal: self.signal.clone(), is_fetching: false };
-            queues.entry(key.clone()).or_default().insert((self.kind, self.ticket), waiter);
+            let queue = queues.entry(key.clone()).or_default().entry(self.awaited.clone()).or_default();
+            queue.insert(self.ticket, QueuedWaiter { signal: self.signal.clone(), is_fetching });
+            then(queue);
         }
     }
 
@@ -117,17 +153,25 @@ impl Waiter {
     pub fn leave(&self) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
-            let Some(queue) = queues.get_mut(key) else { continue };
-            let was_first = first(queue, self.kind).is_some_and(|(ticket, _)| ticket == self.ticket);
-            let was_fetching = queue.remove(&(self.kind, self.ticket)).is_some_and(|waiter| waiter.is_fetching);
+            let Some(of_key) = queues.get_mut(key) else { continue };
+            let Some(queue) = of_key.get_mut(&self.awaited) else { continue };
+            let was_first = first(queue).is_some_and(|(ticket, _)| ticket == self.ticket);
+            let was_fetching = queue.remove(&self.ticket).is_some_and(|waiter| waiter.is_fetching);
             if queue.is_empty() {
-                queues.remove(key);
-            } else if was_first || was_fetching {
+                of_key.remove(&self.awaited);
+            } else if (was_first || was_fetching) && self.awaited != Awaited::Entry {
                 wake_first(queue);
+            }
+            if of_key.is_empty() {
+                queues.remove(key);
             }
         }
         let kept = 4 * queues.len().max(64);
         queues.shrink_to(kept);
+    }
+
+    pub fn wake(&self) {
+        self.signal.notify_one();
     }
 
     /// Waits until an element may be there.

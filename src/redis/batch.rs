@@ -155,7 +155,9 @@ impl CommandBatch {
         let result = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()));
         let StepRunner { session, mut keys, replies, reply_memory, stats, finished, .. } = runner;
         let last_step = result.map_err(|error| Setback::after(finished, error))?;
-        if !may_take_parts && matches!(session.unfinished, Some(Unfinished::Flush(_) | Unfinished::Removal(..))) {
+        if !may_take_parts
+            && matches!(session.unfinished, Some(Unfinished::Flush(_) | Unfinished::Removal(..) | Unfinished::Part(_)))
+        {
             return Err(Setback::Retry { need: Need::LargeTurn, finished });
         }
         stats.finish();
@@ -267,7 +269,17 @@ impl StepRunner<'_> {
         let mut args = raw.words();
         args.next();
         stats.begin(spec, keys);
-        let result = spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction, turn });
+        let result = spec.call(&mut Call {
+            name: spec.name,
+            args,
+            session,
+            keys,
+            reader,
+            server,
+            transaction,
+            is_in_script: false,
+            turn,
+        });
         let result = result.and_then(|reply| {
             if session.unfinished.is_none() {
                 // A reply needs its room before its values are copied.

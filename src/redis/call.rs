@@ -62,6 +62,8 @@ pub(super) enum Unfinished {
     Flush(Key),
     /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
     Removal(Arc<[Span]>, u64),
+    /// A command for a consumer group that takes several ops; with how many pending entries it has removed.
+    Part(usize),
     Pop(Arc<BlockedPop>),
 }
 
@@ -125,6 +127,7 @@ pub(super) struct Call<'a, 'k> {
     pub(super) server: &'a ServerState,
     /// When `EXEC` or the script began, if the command is part of one.
     pub(super) transaction: Option<Instant>,
+    pub(super) is_in_script: bool,
     pub(super) turn: &'a Turn<'a>,
 }
 

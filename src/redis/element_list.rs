@@ -137,6 +137,10 @@ impl ElementList {
         self.offsets.iter().map(|element| element.name(&self.bytes))
     }
 
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.offsets.iter().map(|element| (element.name(&self.bytes), element.value(&self.bytes)))
+    }
+
     pub(super) fn score(&self, index: usize) -> Score {
         self.offsets[index].score(&self.bytes)
     }

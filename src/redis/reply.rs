@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::element_list::{ElementList, ElementPart, Grouping};
 use super::error::CommandError;
 use super::numbers::double_text;
-use crate::types::{Score, ShownValue};
+use crate::types::{EntryContent, Score, ShownValue, StreamId};
 
 pub(super) const OK: Reply = Reply::Status("OK");
 
@@ -31,6 +31,8 @@ pub(super) enum Reply {
     Set(Vec<Reply>),
     Map(Vec<(Reply, Reply)>),
     Elements(Box<ElementList>, Grouping),
+    /// An array of [entries](Self::entry).
+    Entries(Box<ElementList>),
     /// The result of a script.
     Encoded(Box<ReplyBuffer>),
 }
@@ -44,6 +46,12 @@ impl Reply {
         Self::Map(pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
     }
 
+    /// Returns the id and the fields of an entry of a stream. A deleted entry has no content.
+    pub(super) fn entry(name: &[u8], content: &[u8]) -> Self {
+        let fields = if content.is_empty() { Self::NullArray } else { Self::array(EntryContent(content).words()) };
+        Self::array([StreamId::of_name(name).into(), fields])
+    }
+
     /// Returns about how many bytes the encoding has.
     pub(super) fn estimated_bytes(&self) -> usize {
         const FRAMING_BYTES: usize = 13;
@@ -52,6 +60,10 @@ impl Reply {
             Self::Bulk(bytes) => bytes.len(),
             Self::Verbatim(text) => text.len(),
             Self::Elements(list, _) => list.max_encoded_bytes(),
+            Self::Entries(list) => {
+                let words: usize = list.pairs().map(|(_, content)| EntryContent(content).words().count()).sum();
+                list.max_encoded_bytes() + words * FRAMING_BYTES
+            }
             Self::Encoded(encoded) => encoded.bytes.len(),
             Self::Array(items) | Self::Set(items) => items.iter().map(Self::estimated_bytes).sum(),
             Self::Map(pairs) => pairs.iter().flat_map(|(name, value)| [name, value]).map(Self::estimated_bytes).sum(),
@@ -76,6 +88,12 @@ impl From<usize> for Reply {
 impl From<Score> for Reply {
     fn from(score: Score) -> Self {
         Self::Double(score.get())
+    }
+}
+
+impl From<StreamId> for Reply {
+    fn from(id: StreamId) -> Self {
+        id.to_string()[..].into()
     }
 }
 
@@ -167,6 +185,10 @@ impl ReplyBuffer {
                     Resp::Three => self.number(b'%', pairs.len()),
                 }
                 pairs.iter().flat_map(|(name, value)| [name, value]).for_each(|item| self.push(item, resp));
+            }
+            (Reply::Entries(list), _) => {
+                self.begin_array(list.len());
+                list.pairs().for_each(|(name, content)| self.push(&Reply::entry(name, content), resp));
             }
             (Reply::Elements(list, grouping), _) => self.push_elements(list, *grouping, resp),
         }

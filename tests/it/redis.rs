@@ -38,6 +38,7 @@ mod server;
 mod sizes;
 mod small_collections;
 mod stalls;
+mod streams;
 mod telemetry;
 pub(crate) mod two_primaries;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The integer id of a node, as its users configured it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);
 
 /// One life of a node's op counter, named by random bits.

@@ -189,6 +189,9 @@ pub struct AwaitedKeys {
     pub kind: u8,
     #[n(2)]
     pub timeout_ms: u64,
+    /// The consumer group, if the type is a stream.
+    #[n(3)]
+    pub group: Option<ByteVec>,
 }
 
 pub fn encode_bundle(bundle: &Bundle) -> Vec<u8> {

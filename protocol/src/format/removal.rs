@@ -11,7 +11,7 @@ use super::dto::List;
 use super::value::collection_type;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, MAX_SEEN_DOTS, SeenOps};
-use crate::types::{BulkRemoval, CollectionType, Name};
+use crate::types::{BulkRemoval, Name};
 
 const WHAT: &str = "sweep";
 const VERSION: u8 = 1;
@@ -47,9 +47,9 @@ pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval
         return Some("it removes what it writes");
     }
     let spared = spared.as_ref()?;
-    let is_position = |name: &Name| name.kind() == CollectionType::List && !name.is_legacy();
-    let is_of_list = *kind == CollectionType::List && is_position(spared.start()) && is_position(spared.end());
-    (!is_of_list || spared.is_empty() || *is_total).then_some("a trim has an invalid range")
+    let is_position = |name: &Name| name.kind() == *kind && !name.is_legacy();
+    let is_valid = kind.has_positions() && is_position(spared.start()) && is_position(spared.end());
+    (!is_valid || spared.is_empty() || *is_total).then_some("a trim has an invalid range")
 }
 
 /// Records of elements that a store must still rewrite.

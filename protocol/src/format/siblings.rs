@@ -108,6 +108,7 @@ impl<C> Encode<C> for RecordGroup {
             RecordClass::Live(time) => (0_u8, time),
             RecordClass::Dead(time) => (1, time),
             RecordClass::Legacy(time) => (2, time),
+            RecordClass::Note(time) => (3, time),
         };
         (self.kind as u8, class, time.0, self.count).encode(to, context)
     }
@@ -116,7 +117,7 @@ impl<C> Encode<C> for RecordGroup {
 impl<'b, C> Decode<'b, C> for RecordGroup {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let (kind, class, time, count): (u8, u8, u64, u64) = from.decode_with(context)?;
-        let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Legacy];
+        let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Legacy, RecordClass::Note];
         let class = classes.get(usize::from(class)).ok_or_else(|| decode::Error::unknown_variant(class.into()))?;
         Ok(Self { kind: collection_type(kind)?, class: class(WallMs(time)), count })
     }

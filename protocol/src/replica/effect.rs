@@ -544,6 +544,8 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
+    /// How many entries of streams have arrived after one with a greater id, since the start.
+    pub late_entries: u64,
     /// `None` if this node has not noticed [two primaries](super::two_primaries) since the start.
     pub two_primaries: Option<TwoPrimaries>,
 }

@@ -291,6 +291,7 @@ pub struct Replica {
     received_pushes: u64,
     expired_keys: u64,
     late_messages: u64,
+    late_entries: u64,
     pops: DoublePops,
     ordered_ops: OrderedOps,
 }
@@ -338,6 +339,7 @@ impl Replica {
             received_pushes: 0,
             expired_keys: 0,
             late_messages: 0,
+            late_entries: 0,
             pops: DoublePops::default(),
             ordered_ops: OrderedOps::default(),
             options,
@@ -440,6 +442,7 @@ impl Replica {
             expired_keys: self.expired_keys,
             late_messages: self.late_messages,
             double_pops: self.pops.count,
+            late_entries: self.late_entries,
             two_primaries: self.ordered_ops.two_primaries.clone(),
         }
     }

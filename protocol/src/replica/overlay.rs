@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
 
 use super::effect::{AppliedRemoval, KeyUpdate, RecordChange};
-use crate::causality::{Dot, WallMs};
+use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
     BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed,
     Sibling, Siblings, StringDigest, Unreadable, join,
@@ -176,6 +176,7 @@ impl Overlay {
 #[derive(Clone, Copy, Debug)]
 pub struct StagedState<'a> {
     pub(super) overlay: &'a Overlay,
+    pub(super) node: NodeId,
     pub(super) max_trimmed: u64,
     /// The log position of the last staged op.
     pub position: u64,
@@ -188,6 +189,8 @@ impl<'a> StagedState<'a> {
     pub fn op(self) -> OpSettings {
         OpSettings {
             id: self.overlay.0.hasher().hash_one(self.position),
+            node: self.node,
+            process: self.overlay.0.hasher().hash_one(()),
             writable: self.writable,
             max_trimmed: self.max_trimmed,
         }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use super::effect::{AppliedRemoval, Gap, KeyUpdate, RecordChange};
 use crate::causality::Ancestry;
 use crate::types::{
-    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordGroup, RemovalMask, Siblings, Tally, Unreadable,
+    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup, RemovalMask, Siblings,
+    Tally, Unreadable,
 };
 
 /// With more gaps, a scan drops the shorter half.
@@ -114,8 +115,11 @@ impl RemovalScan {
             return Ok(());
         };
         let mut taken = Tally::from(records.siblings_in_line(&self.key)?.tally.value_groups(self.kind()));
-        if let &[only] = taken.groups() {
-            taken.subtract(RecordGroup { count, ..only });
+        // A trim spares all notes.
+        let mut groups = taken.groups().iter().filter(|group| !matches!(group.class, RecordClass::Note(_)));
+        if let (Some(&only), None) = (groups.next(), groups.next()) {
+            let count = taken.records() - count;
+            taken = Vec::from_iter((count > 0).then_some(RecordGroup { count, ..only })).into();
         } else if count <= taken.records() / 2 {
             for record in records.elements(&self.key, &NameRange::inclusive(first, last)) {
                 let (name, record) = record?;

@@ -56,6 +56,7 @@ impl Replica {
         self.set_time(now);
         StagedState {
             overlay: &self.overlay,
+            node: self.options.node,
             max_trimmed: self.options.max_trimmed_elements,
             position: self.position,
             cluster_time: self.cluster_time(),
@@ -141,6 +142,9 @@ impl Replica {
         let mut states = Vec::with_capacity(keys.len());
         for (entry, key) in op.entries.iter().zip(keys) {
             effects.extend(self.pops.note(entry, &key.elements, matches!(source, OpSource::Client(..))));
+            if let OpSource::Peer(_) = source {
+                self.late_entries += entry.late_ids(&key.elements);
+            }
             let mut update = key.apply(&op, self.position, entry);
             if entry.may_change_sum() {
                 update.sum = update.siblings.sum(self.cluster_time());

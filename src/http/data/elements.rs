@@ -80,11 +80,11 @@ impl ElementView {
                 encoding.encode_bytes(&element.name)
             }
             // Positions are internal.
-            CollectionType::List => Default::default(),
+            CollectionType::List | CollectionType::Stream => Default::default(),
         };
         let value = match kind {
             CollectionType::Hash | CollectionType::List => encoding.encode_bytes(&element.value),
-            CollectionType::Set | CollectionType::SortedSet => Default::default(),
+            CollectionType::Set | CollectionType::SortedSet | CollectionType::Stream => Default::default(),
         };
         let (score, infinite_score) = match (kind == CollectionType::SortedSet).then(|| element.score().get()) {
             Some(f64::INFINITY) => (None, Some("Infinity")),
@@ -175,7 +175,7 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
     page.count = collection.len(&key, snapshot.records())?;
     page.expires_at = expiry.end().map(view::time);
 
-    let range = after.into_iter().fold(NameRange::in_order(collection.kind), NameRange::after);
+    let range = after.into_iter().fold(NameRange::listed(collection.kind), NameRange::after);
     let (mut room, mut last) = (ValueBudget::new(max_bytes), None);
     for element in collection.elements(&key, snapshot.records(), &range) {
         let element = element?;
@@ -201,6 +201,6 @@ fn cursor(element: &Element) -> String {
 
 fn name_of_cursor(text: &str, kind: Option<CollectionType>) -> Result<Name, Problem> {
     let name = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| Name::from_bytes(&bytes));
-    let name = name.filter(|name| NameRange::in_order(kind.unwrap_or(name.kind())).contains(name));
+    let name = name.filter(|name| NameRange::listed(kind.unwrap_or(name.kind())).contains(name));
     name.ok_or_else(|| query::bad_value("after", text, "the value of 'next' in a page of the same type"))
 }

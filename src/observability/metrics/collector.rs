@@ -156,6 +156,11 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_messages,
     );
     counter("causeway_double_pops_total", "Elements that both this node and a peer have popped.", view.double_pops);
+    counter(
+        "causeway_late_stream_entries_total",
+        "Entries that reached a stream after one with a greater id.",
+        view.late_entries,
+    );
     let concurrent = view.two_primaries.as_ref().map_or(0, |counted| counted.writes);
     counter("causeway_ordered_concurrent_writes_total", "Ordered writes whose primary lacked another one.", concurrent);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);

@@ -9,20 +9,22 @@ use tokio::time::Instant;
 
 use super::transactions::LONGEST_WAIT;
 use crate::budget::Lease;
-use crate::node::Waiter;
+use crate::node::{Awaited, Waiter};
 use crate::redis::ServerState;
 use crate::redis::call::{Call, Unfinished};
 use crate::redis::error::{Result, error};
-use crate::redis::numbers::double;
+use crate::redis::numbers::{double, integer};
 use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Key, KeyspaceError};
+use crate::types::{CollectionType, Key, KeyspaceError, StreamId};
 
 /// The memory of a key that a client waits for, without its text.
-const WAITED_KEY_BYTES: usize = 384;
+const WAITED_KEY_BYTES: usize = 1_024;
 
 pub(in crate::redis) struct BlockedPop {
     pub(in crate::redis) waiter: Waiter,
     pub(in crate::redis) deadline: Instant,
+    /// For `XREAD`, the id after which it reads each key.
+    pub(super) last_ids: Vec<StreamId>,
     _lease: Lease,
 }
 
@@ -30,13 +32,26 @@ impl BlockedPop {
     pub(in crate::redis) fn new(
         server: &ServerState,
         keys: &[impl AsRef<str>],
-        kind: CollectionType,
+        awaited: Awaited,
         timeout: Duration,
-    ) -> Result<Arc<Self>> {
+    ) -> Result<Self> {
         let keys = || keys.iter().map(AsRef::as_ref);
         let lease = server.lease(keys().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
-        let waiter = server.node.waiter(keys().map(Key::from).collect(), kind);
-        Ok(Arc::new(Self { waiter, deadline: Instant::now() + timeout, _lease: lease }))
+        let waiter = server.node.waiter(keys().map(Key::from).collect(), awaited);
+        Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _lease: lease })
+    }
+
+    /// Lets `XREAD` wait. It has read a snapshot, so it must look once more after it has entered the queues.
+    pub(super) fn of_reader(
+        server: &ServerState,
+        keys: &[impl AsRef<str>],
+        last_ids: Vec<StreamId>,
+        timeout: Duration,
+    ) -> Result<Arc<Self>> {
+        let blocked = Self { last_ids, ..Self::new(server, keys, Awaited::Entry, timeout)? };
+        blocked.waiter.enter();
+        blocked.waiter.wake();
+        Ok(blocked.into())
     }
 }
 
@@ -51,6 +66,36 @@ pub(super) fn timeout(text: &[u8]) -> Result<Duration> {
     }
 }
 
+/// Like [`timeout`], for a whole number of milliseconds.
+pub(super) fn timeout_in_millis(text: &[u8]) -> Result<Duration> {
+    match integer(text).ok_or(error("timeout is not an integer or out of range"))? {
+        ..0 => Err(error("timeout is negative")),
+        0 => Ok(LONGEST_WAIT),
+        millis => Ok(Duration::from_millis(millis.cast_unsigned()).min(LONGEST_WAIT)),
+    }
+}
+
+/// Takes what the command has left in the session if it has waited.
+pub(super) fn take_blocked(call: &mut Call) -> Option<Arc<BlockedPop>> {
+    if let Unfinished::Pop(blocked) = call.session.unfinished.take()? { Some(blocked) } else { None }
+}
+
+/// Lets the command wait, in its old place if it has one.
+pub(super) fn wait(
+    call: &mut Call,
+    earlier: Option<Arc<BlockedPop>>,
+    keys: &[Cow<'_, str>],
+    awaited: Awaited,
+    timeout: Duration,
+) -> Result<()> {
+    let blocked = earlier.map_or_else(|| BlockedPop::new(call.server, keys, awaited, timeout).map(Arc::new), Ok)?;
+    if call.turn.queues_waiters {
+        blocked.waiter.enter();
+    }
+    call.session.unfinished = Some(Unfinished::Pop(blocked));
+    Ok(())
+}
+
 /// Calls `take` with the first key that has elements. If none has, it waits if there is a timeout, and returns `None`.
 pub(super) fn take_first(
     call: &mut Call,
@@ -60,7 +105,8 @@ pub(super) fn take_first(
     take: impl FnOnce(&mut Call, &str) -> Result<Reply>,
 ) -> Result<Option<Reply>> {
     let timeout = timeout.filter(|_| call.transaction.is_none());
-    let blocked = if let Some(Unfinished::Pop(pop)) = call.session.unfinished.take() { Some(pop) } else { None };
+    let blocked = take_blocked(call);
+    let awaited = Awaited::Element(kind);
     let waiter = blocked.as_ref().map(|pop| &pop.waiter);
     let queues = timeout.is_some() && call.turn.queues_waiters;
     for key in keys {
@@ -69,18 +115,14 @@ pub(super) fn take_first(
             Err(KeyspaceError::WrongType) if waiter.is_some() => false,
             found => found?.is_some(),
         };
-        if has_elements && (!queues || call.server.node.has_turn(key, kind, waiter)) {
+        if has_elements && (!queues || call.server.node.has_turn(key, &awaited, waiter)) {
             // The next waiter need not wait for the disk.
             waiter.into_iter().for_each(Waiter::leave);
             return take(call, key).map(Some);
         }
     }
     if let Some(timeout) = timeout {
-        let blocked = blocked.map_or_else(|| BlockedPop::new(call.server, keys, kind, timeout), Ok)?;
-        if queues {
-            blocked.waiter.enter();
-        }
-        call.session.unfinished = Some(Unfinished::Pop(blocked));
+        wait(call, blocked, keys, awaited, timeout)?;
     }
     Ok(None)
 }

@@ -188,7 +188,7 @@ fn cpu(_: &Call, text: &mut InfoText) {
 }
 
 fn commands(Call { server, .. }: &Call, text: &mut InfoText) {
-    for spec in COMMANDS {
+    for spec in COMMANDS.iter() {
         let (calls, micros) = (server.options.metrics.calls_of(spec), server.stats.time_of(spec).as_micros());
         if calls > 0 {
             let values = format_args!("calls={calls},usec={micros},usec_per_call={:.2}", micros as f64 / calls as f64);

@@ -68,6 +68,7 @@ pub(super) fn object(call: &mut Call) -> Result<Reply> {
 fn collection_encoding(call: &Call, key: &str, kind: CollectionType) -> Result<&'static str> {
     let (most, compact, general) = match kind {
         CollectionType::List => return Ok("quicklist"),
+        CollectionType::Stream => return Ok("stream"),
         CollectionType::Hash => (MAX_SORTED_ELEMENTS, "listpack", "hashtable"),
         CollectionType::Set => (MAX_SORTED_ELEMENTS, "intset", "hashtable"),
         CollectionType::SortedSet => (PACKED_MEMBERS, "listpack", "skiplist"),

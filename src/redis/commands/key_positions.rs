@@ -25,6 +25,8 @@ pub(super) enum KeyPositions {
     Counted(usize),
     /// A key, a number, and so many more keys.
     KeyAndCounted,
+    /// The first half of the arguments after `STREAMS`.
+    AfterStreams,
     /// The first argument is a shard channel. That is no key, but `COMMAND INFO` shows it as one.
     Channel,
     /// All arguments are shard channels.
@@ -36,7 +38,7 @@ impl KeyPositions {
     /// name is word 0, and its last word is -1.
     pub(super) fn fixed(self) -> [i64; 3] {
         match self {
-            Self::NoKeys | Self::Counted(_) => [0, 0, 0],
+            Self::NoKeys | Self::Counted(_) | Self::AfterStreams => [0, 0, 0],
             Self::OneKey | Self::KeyAndPatterns | Self::KeyAndStore | Self::KeyAndCounted | Self::Channel => [1, 1, 1],
             Self::TwoKeys => [1, 2, 1],
             Self::AllKeys | Self::Channels => [1, -1, 1],
@@ -52,7 +54,7 @@ impl KeyPositions {
 
     /// Whether the fixed positions don't tell all keys.
     pub(super) fn are_movable(self) -> bool {
-        self.count_index().is_some() || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore)
+        self.count_index().is_some() || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore | Self::AfterStreams)
     }
 
     /// Returns the index of the argument that counts keys.
@@ -84,6 +86,11 @@ impl KeyPositions {
             Self::KeyAndStore => 0..store_index(args.clone()).unwrap_or(0) + 1,
             Self::AllButFirst => 1..args.len(),
             Self::TwoKeys => 0..2,
+            Self::AfterStreams => {
+                let rest = after_read_option(args.clone(), "streams")?.len();
+                let first = args.len() - rest;
+                first..first + rest / 2
+            }
             Self::AllKeys | Self::Pairs | Self::Channels => 0..args.len(),
             Self::AllButLast => 0..args.len().checked_sub(1)?,
             Self::Counted(index) => counted(args.clone(), index)?,
@@ -110,4 +117,20 @@ fn store_index(args: Words) -> Option<usize> {
         }
     }
     found
+}
+
+/// Returns the arguments after an option of `XREAD` or `XREADGROUP`.
+pub(super) fn after_read_option<'a>(mut args: Words<'a>, wanted: &str) -> Option<Words<'a>> {
+    loop {
+        let option = args.next()?;
+        if option.eq_ignore_ascii_case(wanted.as_bytes()) {
+            return Some(args);
+        }
+        if option.eq_ignore_ascii_case(b"streams") {
+            return None;
+        }
+        if option.eq_ignore_ascii_case(b"group") {
+            args.nth(1);
+        }
+    }
 }

@@ -144,7 +144,7 @@ pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
     let (key, ranks) = (call.key()?, Ranks::take(call)?);
     if call.session.unfinished.is_none() {
         let kept = ranks.within(call.keys.len(&key, List)?);
-        if call.keys.trim_in_bulk(&key, kept)? {
+        if call.keys.trim_in_bulk(&key, List, kept)? {
             return Ok(OK);
         }
     }

@@ -29,6 +29,7 @@ mod sets;
 mod slowlog;
 mod sorted_sets;
 mod sorting;
+mod streams;
 mod strings;
 mod table;
 mod transactions;
@@ -50,6 +51,7 @@ pub(super) use transactions::wait_for_peers;
 
 type Handler = fn(&mut Call) -> Result<Reply>;
 
+#[derive(Clone)]
 pub(super) struct CommandSpec {
     group: Group,
     pub(super) name: &'static str,
@@ -88,6 +90,7 @@ enum Group {
     Sets,
     SortedSets,
     Lists,
+    Streams,
     Scans,
     Transactions,
     Scripts,
@@ -131,7 +134,7 @@ impl Access {
 /// What the connection must do for a command, besides calling its function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flag {
-    /// Needs the dots of the writes before it, and so a batch of its own.
+    /// Needs a batch of its own, which sees the writes before it and their dots.
     Alone,
     /// Outside a transaction, [`wait_for_peers`] comes first.
     WaitsForPeers,
@@ -286,7 +289,7 @@ impl CommandIndex {
 
 /// Finds a command by its name in any letter case.
 pub(super) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
-    static INDEX: LazyLock<CommandIndex> = LazyLock::new(|| CommandIndex::new(COMMANDS));
+    static INDEX: LazyLock<CommandIndex> = LazyLock::new(|| CommandIndex::new(&COMMANDS));
     INDEX.find(name)
 }
 
@@ -321,7 +324,7 @@ mod tests {
             command(Group::Keys, name, 1, Access::Read, KeyPositions::NoKeys, keys::exists)
         }
         static LONG: [CommandSpec; 3] = [named("z"), named("zremrangebyscore"), named("georadiusbymember_ro")];
-        for table in [COMMANDS, &LONG] {
+        for table in [&COMMANDS[..], &LONG] {
             let index = CommandIndex::new(table);
             let found = |name: &str| index.find(name.as_bytes()).map(|spec| spec.name);
             for CommandSpec { name, .. } in table {

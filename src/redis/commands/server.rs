@@ -96,6 +96,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Sets => "set",
         Group::SortedSets => "sorted-set",
         Group::Lists => "list",
+        Group::Streams => "stream",
         Group::Transactions => "transactions",
         Group::Messages => "pubsub",
         Group::Scripts => "scripting",

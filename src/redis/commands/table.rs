@@ -1,34 +1,31 @@
 //! All commands. `COMMAND` and the list in docs/redis/overview.md are made from this table.
 
+mod collections;
+
+use std::sync::LazyLock;
+
 use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
 use super::Flag::{
     Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
     WaitsForPeers, WaitsForPrimary,
 };
-use super::Group::{
-    Bits, Connection, Counters, Expiry, Hashes, Keys, Lists, Messages, Scans, Scripts, Server, Sets, SortedSets,
-    Strings, Transactions,
-};
-use super::combinations::Output;
+use super::Group::{Bits, Connection, Counters, Expiry, Keys, Messages, Scans, Scripts, Server, Strings, Transactions};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
-    AllButFirst, AllButLast, AllKeys, Channel, Channels, Counted, KeyAndCounted, KeyAndPatterns, KeyAndStore, NoKeys,
-    OneKey, Pairs, TwoKeys,
+    AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey, Pairs, TwoKeys,
 };
-use super::sets::SetOperation::{Difference, Intersection, Union};
-use super::sorted_sets::RangeBy;
 use super::{
-    CommandSpec, bitfields, bits, client, combinations, command, config, counters, elements, expiry, hashes, info,
-    inspection, keys, lists, ordered, pubsub, random, replication, scans, scripting, sentinel, server, session, sets,
-    slowlog, sorted_sets, sorting, strings, transactions,
+    CommandSpec, bitfields, bits, client, command, config, counters, expiry, info, inspection, keys, pubsub,
+    replication, scans, scripting, sentinel, server, session, slowlog, sorting, strings, transactions,
 };
-use crate::types::CollectionType::{Hash, List, Set, SortedSet};
-use crate::types::End::{First, Last};
 use crate::types::KeyCause;
+
+pub(in crate::redis) static COMMANDS: LazyLock<Vec<CommandSpec>> =
+    LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());
 
 /// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and [flags](super::Flag).
 #[rustfmt::skip]
-pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
+const OF_KEYS: &[CommandSpec] = &[
     command(Strings, "get", 2, Read, OneKey, strings::get).help("key", "Returns the value"),
     command(Strings, "set", -3, Write, OneKey, strings::set)
         .help("key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "Writes a value"),
@@ -118,185 +115,10 @@ pub(in crate::redis) static COMMANDS: &[CommandSpec] = &[
         .help("key", "Returns the expiry in Unix seconds"),
     command(Expiry, "pexpiretime", 2, Read, OneKey, |call| expiry::get_end(call, UNIX_MILLIS))
         .help("key", "Returns the expiry in Unix milliseconds"),
+];
 
-    command(Hashes, "hget", 3, Read, OneKey, hashes::hget).help("key field", "Returns a field"),
-    command(Hashes, "hmget", -3, Read, OneKey, hashes::hmget).help("key field [field ...]", "Returns several fields"),
-    command(Hashes, "hgetall", 2, Read, OneKey, hashes::hgetall).help("key", "Returns all names and values"),
-    command(Hashes, "hkeys", 2, Read, OneKey, hashes::hkeys).help("key", "Returns all names"),
-    command(Hashes, "hvals", 2, Read, OneKey, hashes::hvals).help("key", "Returns all values"),
-    command(Hashes, "hlen", 2, Read, OneKey, |call| elements::count(call, Hash)).help("key", "Counts the fields"),
-    command(Hashes, "hexists", 3, Read, OneKey, |call| elements::contains(call, Hash))
-        .help("key field", "Tells whether a field exists"),
-    command(Hashes, "hstrlen", 3, Read, OneKey, hashes::hstrlen)
-        .help("key field", "Returns the length of a field in bytes"),
-    command(Hashes, "hrandfield", -2, Read, OneKey, |call| random::names(call, Hash, "withvalues"))
-        .help("key [count [WITHVALUES]]", "Returns random fields"),
-    command(Hashes, "hscan", -3, Scan, OneKey, |call| elements::scan(call, Hash))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields"),
-    command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields"),
-    command(Hashes, "hmset", -4, Write, OneKey, hashes::hmset)
-        .help("key field value [field value ...]", "Writes fields"),
-    command(Hashes, "hsetnx", 4, Write, OneKey, hashes::hsetnx)
-        .help("key field value", "Writes a field if it does not exist"),
-    command(Hashes, "hdel", -3, Write, OneKey, |call| elements::remove(call, Hash))
-        .help("key field [field ...]", "Deletes fields"),
-    command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number"),
-    command(Hashes, "hincrbyfloat", 4, Update, OneKey, hashes::hincrbyfloat)
-        .help("key field amount", "Adds any number, and writes the sum").causing(KeyCause::HIncrByFloat),
-
-    command(Sets, "sadd", -3, Write, OneKey, sets::sadd).help("key member [member ...]", "Adds members"),
-    command(Sets, "srem", -3, Write, OneKey, |call| elements::remove(call, Set))
-        .help("key member [member ...]", "Removes members"),
-    command(Sets, "smove", 4, Update, TwoKeys, sets::smove).help("key newkey member", "Moves a member to another set"),
-    command(Sets, "spop", -2, Update, OneKey, sets::spop)
-        .help("key [count]", "Removes random members, and returns them").causing(KeyCause::SPop),
-    command(Sets, "scard", 2, Read, OneKey, |call| elements::count(call, Set)).help("key", "Counts the members"),
-    command(Sets, "sismember", 3, Read, OneKey, |call| elements::contains(call, Set))
-        .help("key member", "Tells whether the set has a member"),
-    command(Sets, "smismember", -3, Read, OneKey, sets::smismember)
-        .help("key member [member ...]", "Tells which of the members the set has"),
-    command(Sets, "smembers", 2, Read, OneKey, sets::smembers).help("key", "Returns all members"),
-    command(Sets, "srandmember", -2, Read, OneKey, sets::srandmember).help("key [count]", "Returns random members"),
-    command(Sets, "sscan", -3, Scan, OneKey, |call| elements::scan(call, Set))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
-    command(Sets, "sinter", -2, Scan, AllKeys, |call| sets::read_combined(call, Intersection))
-        .help("key [key ...]", "Returns the members that all sets have"),
-    command(Sets, "sunion", -2, Scan, AllKeys, |call| sets::read_combined(call, Union))
-        .help("key [key ...]", "Returns the members that any set has"),
-    command(Sets, "sdiff", -2, Scan, AllKeys, |call| sets::read_combined(call, Difference))
-        .help("key [key ...]", "Returns the members that only the first set has"),
-    command(Sets, "sintercard", -3, Scan, Counted(0), sets::sintercard)
-        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have"),
-    command(Sets, "sinterstore", -3, Update, AllKeys, |call| sets::store_combined(call, Intersection))
-        .help("newkey key [key ...]", "Writes the result of SINTER").causing(KeyCause::SInterStore),
-    command(Sets, "sunionstore", -3, Update, AllKeys, |call| sets::store_combined(call, Union))
-        .help("newkey key [key ...]", "Writes the result of SUNION").causing(KeyCause::SUnionStore),
-    command(Sets, "sdiffstore", -3, Update, AllKeys, |call| sets::store_combined(call, Difference))
-        .help("newkey key [key ...]", "Writes the result of SDIFF").causing(KeyCause::SDiffStore),
-
-    command(SortedSets, "zadd", -4, Write, OneKey, |call| sorted_sets::add(call, false))
-        .help("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Writes members with their scores"),
-    command(SortedSets, "zincrby", 4, Update, OneKey, |call| sorted_sets::add(call, true))
-        .help("key amount member", "Adds to a score"),
-    command(SortedSets, "zrem", -3, Write, OneKey, |call| elements::remove(call, SortedSet))
-        .help("key member [member ...]", "Removes members"),
-    command(SortedSets, "zremrangebyrank", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Rank))
-        .help("key start stop", "Removes the members between two ranks").causing(KeyCause::ZRemRangeByRank),
-    command(SortedSets, "zremrangebyscore", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Score))
-        .help("key min max", "Removes the members between two scores").causing(KeyCause::ZRemRangeByScore),
-    command(SortedSets, "zremrangebylex", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Name))
-        .help("key min max", "Removes the members between two names").causing(KeyCause::ZRemRangeByLex),
-    command(SortedSets, "zpopmin", -2, Update, OneKey, |call| sorted_sets::pop(call, First))
-        .help("key [count]", "Takes the members with the lowest scores"),
-    command(SortedSets, "zpopmax", -2, Update, OneKey, |call| sorted_sets::pop(call, Last))
-        .help("key [count]", "Takes the members with the highest scores"),
-    command(SortedSets, "zmpop", -4, Update, Counted(0), |call| ordered::pop_many(call, SortedSet, false))
-        .help("numkeys key [key ...] MIN|MAX [COUNT count]", "Takes members from the first key that has some"),
-    command(SortedSets, "bzpopmin", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, SortedSet, First))
-        .help("key [key ...] timeout", "Takes the lowest member, or waits for one"),
-    command(SortedSets, "bzpopmax", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, SortedSet, Last))
-        .help("key [key ...] timeout", "Takes the highest member, or waits for one"),
-    command(SortedSets, "bzmpop", -5, Update, Counted(1), |call| ordered::pop_many(call, SortedSet, true))
-        .help("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Like ZMPOP, but waits for a member"),
-    command(SortedSets, "zcard", 2, Read, OneKey, |call| elements::count(call, SortedSet))
-        .help("key", "Counts the members"),
-    command(SortedSets, "zcount", 4, Read, OneKey, |call| sorted_sets::count(call, RangeBy::Score))
-        .help("key min max", "Counts the members between two scores"),
-    command(SortedSets, "zlexcount", 4, Read, OneKey, |call| sorted_sets::count(call, RangeBy::Name))
-        .help("key min max", "Counts the members between two names"),
-    command(SortedSets, "zscore", 3, Read, OneKey, sorted_sets::zscore).help("key member", "Returns a score"),
-    command(SortedSets, "zmscore", -3, Read, OneKey, sorted_sets::zmscore)
-        .help("key member [member ...]", "Returns several scores"),
-    command(SortedSets, "zrank", 3, Read, OneKey, |call| sorted_sets::rank(call, First))
-        .help("key member", "Returns the rank, from the lowest score"),
-    command(SortedSets, "zrevrank", 3, Read, OneKey, |call| sorted_sets::rank(call, Last))
-        .help("key member", "Returns the rank, from the highest score"),
-    command(SortedSets, "zrange", -4, Read, OneKey, |call| sorted_sets::range(call, None))
-        .help("key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Returns a range of members"),
-    command(SortedSets, "zrevrange", -4, Read, OneKey, |call| sorted_sets::range(call, Some((RangeBy::Rank, Last))))
-        .help("key start stop [WITHSCORES]", "Like ZRANGE with REV"),
-    command(SortedSets, "zrangebyscore", -4, Read, OneKey,
-        |call| sorted_sets::range(call, Some((RangeBy::Score, First))))
-        .help("key min max [WITHSCORES] [LIMIT offset count]", "Like ZRANGE with BYSCORE"),
-    command(SortedSets, "zrevrangebyscore", -4, Read, OneKey,
-        |call| sorted_sets::range(call, Some((RangeBy::Score, Last))))
-        .help("key max min [WITHSCORES] [LIMIT offset count]", "Like ZRANGE with BYSCORE and REV"),
-    command(SortedSets, "zrangebylex", -4, Read, OneKey, |call| sorted_sets::range(call, Some((RangeBy::Name, First))))
-        .help("key min max [LIMIT offset count]", "Like ZRANGE with BYLEX"),
-    command(SortedSets, "zrevrangebylex", -4, Read, OneKey,
-        |call| sorted_sets::range(call, Some((RangeBy::Name, Last))))
-        .help("key max min [LIMIT offset count]", "Like ZRANGE with BYLEX and REV"),
-    command(SortedSets, "zrangestore", -5, Update, TwoKeys, sorted_sets::zrangestore)
-        .help("newkey key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Writes the result of ZRANGE")
-        .causing(KeyCause::ZRangeStore),
-    command(SortedSets, "zrandmember", -2, Read, OneKey, |call| random::names(call, SortedSet, "withscores"))
-        .help("key [count [WITHSCORES]]", "Returns random members"),
-    command(SortedSets, "zscan", -3, Scan, OneKey, |call| elements::scan(call, SortedSet))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
-    command(SortedSets, "zinter", -3, Scan, Counted(0), |call| combinations::combine(call, Intersection, Output::Reply))
-        .help("numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
-            "Returns the members that all keys have"),
-    command(SortedSets, "zunion", -3, Scan, Counted(0), |call| combinations::combine(call, Union, Output::Reply))
-        .help("numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
-            "Returns the members that any key has"),
-    command(SortedSets, "zdiff", -3, Scan, Counted(0), |call| combinations::combine(call, Difference, Output::Reply))
-        .help("numkeys key [key ...] [WITHSCORES]", "Returns the members that only the first key has"),
-    command(SortedSets, "zintercard", -3, Scan, Counted(0),
-        |call| combinations::combine(call, Intersection, Output::Count))
-        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all keys have"),
-    command(SortedSets, "zinterstore", -4, Update, KeyAndCounted,
-        |call| combinations::combine(call, Intersection, Output::Store))
-        .help("newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]",
-            "Writes the result of ZINTER").causing(KeyCause::ZInterStore),
-    command(SortedSets, "zunionstore", -4, Update, KeyAndCounted,
-        |call| combinations::combine(call, Union, Output::Store))
-        .help("newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]",
-            "Writes the result of ZUNION").causing(KeyCause::ZUnionStore),
-    command(SortedSets, "zdiffstore", -4, Update, KeyAndCounted,
-        |call| combinations::combine(call, Difference, Output::Store))
-        .help("newkey numkeys key [key ...]", "Writes the result of ZDIFF").causing(KeyCause::ZDiffStore),
-
-    command(Lists, "lpush", -3, Write, OneKey, |call| lists::push(call, First, true))
-        .help("key element [element ...]", "Adds elements before the first"),
-    command(Lists, "rpush", -3, Write, OneKey, |call| lists::push(call, Last, true))
-        .help("key element [element ...]", "Adds elements after the last"),
-    command(Lists, "lpushx", -3, Write, OneKey, |call| lists::push(call, First, false))
-        .help("key element [element ...]", "Like LPUSH, if the list exists"),
-    command(Lists, "rpushx", -3, Write, OneKey, |call| lists::push(call, Last, false))
-        .help("key element [element ...]", "Like RPUSH, if the list exists"),
-    command(Lists, "lpop", -2, Update, OneKey, |call| lists::pop(call, First))
-        .help("key [count]", "Takes the first elements"),
-    command(Lists, "rpop", -2, Update, OneKey, |call| lists::pop(call, Last))
-        .help("key [count]", "Takes the last elements"),
-    command(Lists, "lmpop", -4, Update, Counted(0), |call| ordered::pop_many(call, List, false))
-        .help("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Takes elements from the first key that has some"),
-    command(Lists, "lmove", 5, Update, TwoKeys, |call| lists::move_one(call, None, false))
-        .help("key newkey LEFT|RIGHT LEFT|RIGHT", "Moves an element to another list"),
-    command(Lists, "rpoplpush", 3, Update, TwoKeys, |call| lists::move_one(call, Some([Last, First]), false))
-        .help("key newkey", "Like LMOVE with RIGHT and LEFT"),
-    command(Lists, "blpop", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, List, First))
-        .help("key [key ...] timeout", "Takes the first element, or waits for one"),
-    command(Lists, "brpop", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, List, Last))
-        .help("key [key ...] timeout", "Takes the last element, or waits for one"),
-    command(Lists, "blmpop", -5, Update, Counted(1), |call| ordered::pop_many(call, List, true))
-        .help("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Like LMPOP, but waits for an element"),
-    command(Lists, "blmove", 6, Update, TwoKeys, |call| lists::move_one(call, None, true))
-        .help("key newkey LEFT|RIGHT LEFT|RIGHT timeout", "Like LMOVE, but waits for an element"),
-    command(Lists, "brpoplpush", 4, Update, TwoKeys, |call| lists::move_one(call, Some([Last, First]), true))
-        .help("key newkey timeout", "Like RPOPLPUSH, but waits for an element"),
-    command(Lists, "llen", 2, Read, OneKey, |call| elements::count(call, List)).help("key", "Counts the elements"),
-    command(Lists, "lindex", 3, Read, OneKey, lists::lindex).help("key index", "Returns an element"),
-    command(Lists, "lrange", 4, Read, OneKey, lists::lrange).help("key start stop", "Returns a range of elements"),
-    command(Lists, "lpos", -3, Read, OneKey, lists::lpos)
-        .help("key element [RANK rank] [COUNT count] [MAXLEN length]", "Returns the indexes of a value"),
-    command(Lists, "lset", 4, Write, OneKey, lists::lset).help("key index element", "Replaces an element"),
-    command(Lists, "linsert", 5, Write, OneKey, lists::linsert)
-        .help("key BEFORE|AFTER pivot element", "Adds an element beside another"),
-    command(Lists, "lrem", 4, Write, OneKey, lists::lrem)
-        .help("key count element", "Removes the elements with a value"),
-    command(Lists, "ltrim", 4, Write, OneKey, lists::ltrim)
-        .help("key start stop", "Removes the elements outside a range"),
-
+#[rustfmt::skip]
+const OF_NODE: &[CommandSpec] = &[
     command(Scans, "scan", -2, Scan, NoKeys, scans::scan)
         .help("cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next keys, in byte order"),
     command(Scans, "keys", 2, Scan, NoKeys, scans::keys).help("pattern", "Returns all matching keys"),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::blocking::timeout_in_millis;
 use crate::node::NodeHandle;
 use crate::redis::call::{Call, ClientSession};
 use crate::redis::error::{NOT_AN_INTEGER, Result, error, within};
@@ -64,9 +65,5 @@ pub(in crate::redis) async fn wait_for_peers(node: &NodeHandle, session: &Client
 
 fn wait_arguments<'a>(mut args: impl Iterator<Item = &'a [u8]>) -> Result<(i64, Duration)> {
     let wanted = args.next().and_then(integer).ok_or(NOT_AN_INTEGER)?;
-    let timeout_ms = args.next().and_then(integer).ok_or(error("timeout is not an integer or out of range"))?;
-    match u64::try_from(timeout_ms).map_err(|_| error("timeout is negative"))? {
-        0 => Ok((wanted, LONGEST_WAIT)),
-        ms => Ok((wanted, Duration::from_millis(ms).min(LONGEST_WAIT))),
-    }
+    Ok((wanted, timeout_in_millis(args.next().unwrap_or_default())?))
 }

@@ -7,18 +7,25 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::format::forwarding::AwaitedKeys;
+use crate::node::Awaited;
 use crate::redis::ServerState;
 use crate::redis::batch::{BatchResult, bug};
 use crate::redis::call::Unfinished;
 use crate::redis::commands::BlockedPop;
 use crate::redis::error::{CommandError, Result};
 use crate::replica::Write;
-use crate::types::{CollectionType, Keyspace, KeyspaceError};
+use crate::types::{CollectionType, GroupName, Keyspace, KeyspaceError};
 
 pub(super) fn awaited_keys(pop: &BlockedPop) -> AwaitedKeys {
+    let (kind, group) = match pop.waiter.awaited() {
+        Awaited::Element(kind) => (*kind, None),
+        Awaited::Delivery(group) => (CollectionType::Stream, Some(group.to_vec().into())),
+        Awaited::Entry => (CollectionType::Stream, None),
+    };
     AwaitedKeys {
         keys: pop.waiter.keys().iter().map(ToString::to_string).collect(),
-        kind: pop.waiter.kind() as u8,
+        kind: kind as u8,
+        group,
         timeout_ms: pop.deadline.saturating_duration_since(Instant::now()).as_millis() as u64,
     }
 }
@@ -41,18 +48,30 @@ pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bo
 }
 
 fn has_element(keys: &Keyspace, pop: &BlockedPop) -> Result<bool> {
-    let kind = pop.waiter.kind();
     for key in pop.waiter.keys() {
-        let Some(fetchers) = pop.waiter.fetchers_before(key) else { continue };
-        let exists = match keys.collection(key, kind) {
-            Err(KeyspaceError::WrongType) => false,
-            found => found?.is_some(),
-        };
-        if exists && !keys.is_at_most(key, kind, fetchers)? {
+        if let Some(fetchers) = pop.waiter.fetchers_before(key)
+            && has_more_than(keys, key, pop.waiter.awaited(), fetchers)?
+        {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+fn has_more_than(keys: &Keyspace, key: &str, awaited: &Awaited, count: usize) -> Result<bool, KeyspaceError> {
+    match awaited {
+        Awaited::Element(kind) => match keys.is_at_most(key, *kind, count) {
+            Err(KeyspaceError::WrongType) => Ok(false),
+            is_short => Ok(!is_short?),
+        },
+        Awaited::Delivery(name) => {
+            let at = GroupName { key, name };
+            // Without its group, the client fetches an error.
+            let Some(group) = keys.group(at)? else { return Ok(true) };
+            Ok(keys.most_undelivered(at, &group)? > count as u64)
+        }
+        Awaited::Entry => Ok(true),
+    }
 }
 
 /// Lets the next step wait if it has found nothing. A command that has waited before keeps its place and its deadline.
@@ -75,7 +94,8 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
     }
 }
 
-fn block(server: &ServerState, AwaitedKeys { keys, kind, timeout_ms }: AwaitedKeys) -> Result<Arc<BlockedPop>> {
+fn block(server: &ServerState, AwaitedKeys { keys, kind, timeout_ms, group }: AwaitedKeys) -> Result<Arc<BlockedPop>> {
     let kind = CollectionType::of_number(kind).ok_or_else(bug)?;
-    BlockedPop::new(server, &keys, kind, Duration::from_millis(timeout_ms))
+    let awaited = group.map_or(Awaited::Element(kind), |group| Awaited::Delivery(group[..].into()));
+    BlockedPop::new(server, &keys, awaited, Duration::from_millis(timeout_ms)).map(Arc::new)
 }

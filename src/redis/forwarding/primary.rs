@@ -78,7 +78,7 @@ async fn run_steps(
         let is_enough = reply_bytes < ALLOWANCE_BYTES || (!terms.is_alone && began.elapsed() > TIME_SLICE);
         let is_half_done = match total.session.unfinished {
             Some(Unfinished::Pop(_)) => break,
-            Some(Unfinished::Flush(_) | Unfinished::Removal(..)) => true,
+            Some(Unfinished::Flush(_) | Unfinished::Removal(..) | Unfinished::Part(_)) => true,
             None if is_enough && total.finished > 0 => break,
             None => false,
         };

@@ -72,6 +72,13 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
         }
         (Reply::Null | Reply::NullArray, Resp::Three) => Ok(Value::Nil),
         (Reply::Elements(list, grouping), _) => elements_to_lua(lua, list, *grouping, resp),
+        (Reply::Entries(list), _) => {
+            let table = lua.create_table()?;
+            list.pairs().try_for_each(|(name, content)| {
+                table.raw_push(reply_to_lua(lua, &Reply::entry(name, content), resp)?)
+            })?;
+            Ok(Value::Table(table))
+        }
         (Reply::Encoded(_), _) => Err(mlua::Error::runtime("a script can't read this reply")),
     }
 }

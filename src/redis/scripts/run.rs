@@ -173,7 +173,17 @@ impl ScriptRun<'_, '_, '_> {
         }
         session.resp = resp;
         let transaction = Some(self.began);
-        let reply = spec.call(&mut Call { name: spec.name, args, session, keys, reader, server, transaction, turn })?;
+        let reply = spec.call(&mut Call {
+            name: spec.name,
+            args,
+            session,
+            keys,
+            reader,
+            server,
+            transaction,
+            is_in_script: true,
+            turn,
+        })?;
         if let Some(key) = first_hit {
             count_first_hit(self.call, &key)?;
         }

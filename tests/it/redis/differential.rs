@@ -7,6 +7,7 @@ mod libraries;
 mod pubsub;
 mod scripts;
 mod small_collections;
+mod streams;
 
 use std::collections::BTreeSet;
 
@@ -91,6 +92,8 @@ fn normalized(command: &str, reply: &Value) -> Value {
         "keys" | "hkeys" | "hvals" | "smembers" | "sinter" | "sunion" | "sdiff" | "spop" => {
             json!([shape(reply), sorted(reply, 1)])
         }
+        "xpending" => streams::with_rounded_idle_times(reply),
+        "xinfo" => streams::without_times_and_tree(reply),
         "hgetall" => json!([shape(reply), sorted(reply, 2)]),
         "scan" | "sscan" => json!([shape(reply), reply[0], sorted(&reply[1], 1)]),
         "zscan" => json!([shape(reply), reply[0], sorted(&with_uniform_scores(&reply[1]), 2)]),

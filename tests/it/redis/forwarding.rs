@@ -21,7 +21,7 @@ const ALL: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "all");
 /// Three nodes that agree on their primary. Database 0 must be ordered.
 pub(super) struct OrderedNodes {
     cluster: Cluster,
-    ports: [u16; 3],
+    pub(super) ports: [u16; 3],
     primary: usize,
     followers: [usize; 2],
 }

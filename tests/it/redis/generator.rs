@@ -65,10 +65,30 @@ const BIT_AND_SORT_FORMS: &str = "
     sort|sort_ro L|G|Z alpha [desc|limit+I+I|get+#|get+*|get+H|store+L], sort G by nothing store L [desc|limit+I+I],
     sort names by nothing [desc|limit+I+I|get+H|store+L]";
 
+/// Streams. `@` is a stream, `!` a new id, `%` a recent id, `^` a bound, `&` a group, and `?` a consumer. No id comes from a clock.
+const STREAM_FORMS: &str = "
+    xadd @ ! f V, xadd @ ! f V [a+V], xadd @ ! f V, xadd @ ! f V, xadd @ ! f V, xadd @ % f V, xlen @, xdel @ % [%],
+    xadd @ [nomkstream|maxlen+I|maxlen+~+I|minid+=+%|limit+I] ! f V, xrange|xrevrange @ ^ ^ [count+I],
+    xtrim @ maxlen+I|maxlen+=+7|maxlen+~+I|minid+%|minid+~+%|limit+I|maxlen+~+0+limit+I|minid+%+limit+I,
+    xsetid @ % [entriesadded+9|entriesadded+0|entriesadded+-1|maxdeletedid+%], xack @ & % [%],
+    xread [count+I|count+1|count+2|noack] streams @+%|@+@+%+%|@+$|@+>, xreadgroup group & ? count 1|2 streams @ >,
+    xreadgroup group & ? [count+I|noack] streams @+>|@+@+>+>, xreadgroup group & ? streams @ >,
+    xreadgroup group & ? [count+I] streams @+0|@+%|@+@+0+>|@+$, xpending @ &, xpending @ & ^ ^ I|9 [?],
+    xpending @ & idle 0|1000000|x ^ ^ 9, xautoclaim @ & ? 0|0|1000000|x ^ [count+I|justid],
+    xclaim @ & ? 0|0|0|1000000|x % [%] [force|justid|idle+2500000|idle+x|time+-5|retrycount+3|retrycount+-1|lastid+%]";
+
+/// In a transaction, Redis checks the number of a subcommand's words earlier than the node does.
+const STREAM_SUBCOMMAND_FORMS: &str = "
+    xgroup create @ & 0|$|% [mkstream|mkstream|entriesread+2|entriesread+-2], xgroup setid @ & 0|$|^|%+entriesread+1|0+x,
+    xgroup destroy+@+h|createconsumer+@+&+?|delconsumer+@+&+?, xinfo groups @, xinfo consumers @ &,
+    xinfo stream @|@+full|@+full+count+I|@+x, xinfo stream @ full count 0,
+    copy+@+w+replace|rename+w+@|del+w|expire+w+S|type+@|ttl+@|object+encoding+@";
+
 /// Commands that would wait outside a transaction.
 const BLOCKING_FORMS: &str = "
     blpop|brpop L [L] T, bzpopmin|bzpopmax Z [Z] T, blmove L L left|right left|right|up T, brpoplpush L L T,
-    blmpop T 1+L|2+L+L|0+L left|right [count+I], bzmpop T 1+Z|2+Z+Z min|max [count+I]";
+    blmpop T 1+L|2+L+L|0+L left|right [count+I], bzmpop T 1+Z|2+Z+Z min|max [count+I],
+    xread|xreadgroup+group+&+? block T streams @ >|$|%";
 
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
@@ -83,11 +103,12 @@ pub(super) struct Generator {
     random: Random,
     lives: u64,
     members: u64,
+    entries: u64,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed), lives: 0, members: 0 }
+        Self { random: Random::new(seed), lives: 0, members: 0, entries: 10 }
     }
 
     /// Returns commands to send at once: one, a pipeline, or a transaction.
@@ -99,6 +120,7 @@ impl Generator {
                 6..50 => FORMS,
                 // With a word less, `SORT` could have no promised order.
                 50..60 => return self.one_of(BIT_AND_SORT_FORMS),
+                85.. => return self.stream_command(),
                 _ => ORDERED_FORMS,
             };
             self.command(forms)
@@ -128,6 +150,10 @@ impl Generator {
     pub(super) fn one_of(&mut self, forms: &str) -> String {
         let form = self.choose(forms, ',');
         self.expand(form)
+    }
+
+    pub(super) fn stream_command(&mut self) -> String {
+        if self.random.percent(25) { self.one_of(STREAM_SUBCOMMAND_FORMS) } else { self.command(STREAM_FORMS) }
     }
 
     fn command(&mut self, forms: &str) -> String {
@@ -161,6 +187,7 @@ impl Generator {
             "K" | "G" if self.random.percent(10) => return self.choose(&UNUSUAL_KEYS.join(" "), ' ').to_owned(),
             "K" => "a a b b ab c] é",
             "G" => "s s s t t t u a b",
+            "@" | "!" | "%" | "^" | "&" | "?" => return self.stream_word(word),
             "L" => "l l l l m m",
             "Z" => "z z z z y y",
             "V" | "N" | "R" | "E" | "C" if self.random.percent(5) => EMPTY,
@@ -203,11 +230,29 @@ impl Generator {
                 // In Redis, one star matches the empty key, but several stars don't.
                 return if pattern.bytes().all(|byte| byte == b'*') { "*".to_owned() } else { pattern };
             }
-            "float" | "urn" | "bits" | "numbers" | "names" | "default" => word,
+            "h" | "w" | "float" | "urn" | "bits" | "numbers" | "names" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),
             _ => word,
         };
         self.choose(choices, ' ').to_owned()
+    }
+
+    fn stream_word(&mut self, word: &str) -> String {
+        let choices = match word {
+            "@" if self.random.percent(3) => "a l",
+            "@" => "x x x x x w",
+            "&" => "g g g h",
+            "?" => "ann ann bob eve",
+            _ if self.random.percent(5) => "0 0-0 - + x 1- -1 1-2-3 ( (- 007-+1 18446744073709551616",
+            "!" => {
+                self.entries += 1;
+                "# #-0 #-0 #-*"
+            }
+            "%" => "# # # # #-0 #-0 #-0 #-1",
+            _ => "- - - + + + # #-0 (# (#-0 (0-0",
+        };
+        let ms = self.entries - if word == "!" { 0 } else { self.random.below(8) };
+        self.choose(choices, ' ').replace('#', &ms.to_string())
     }
 
     fn choose<'a>(&mut self, choices: &'a str, separator: char) -> &'a str {

@@ -35,7 +35,7 @@ pub(super) fn answer() -> BundleAnswer {
         dot: Some(dot(1, 2, 3)),
         database: 2,
         watches: true,
-        awaited: Some(AwaitedKeys { keys: vec!["q".to_owned()], kind: 4, timeout_ms: 1_000 }),
+        awaited: Some(AwaitedKeys { keys: vec!["q".to_owned()], kind: 4, timeout_ms: 1_000, group: None }),
     };
     let outcomes = vec![
         BatchOutcome::Ran(replies),

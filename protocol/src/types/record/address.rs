@@ -87,6 +87,11 @@ impl Name {
         self.0[0] % 2 == 1
     }
 
+    /// Whether this is the address of a [note](super::stream) of a stream. Clients don't see a note as an element.
+    pub fn is_note(&self) -> bool {
+        self.0[0] == tag(CollectionType::Stream) && self.0.get(1) != Some(&0)
+    }
+
     /// Returns the element's name, unless it is too long for the address.
     pub fn short(&self) -> Option<&[u8]> {
         Some(&self.0[1..]).filter(|name| name.len() <= Name::SHORT_BYTES)
@@ -135,6 +140,11 @@ impl NameRange {
         Self::of_tag(if kind == CollectionType::SortedSet { BY_SCORE } else { tag(kind) })
     }
 
+    /// Like [`in_order`](Self::in_order), but without [notes](Name::is_note).
+    pub fn listed(kind: CollectionType) -> Self {
+        if kind == CollectionType::Stream { Self::with_prefix(kind, &[0]) } else { Self::in_order(kind) }
+    }
+
     fn of_tag(tag: u8) -> Self {
         let start = Name([tag].into());
         let end = Name([tag + 1].into());
@@ -149,9 +159,10 @@ impl NameRange {
         self.tag() == Some(BY_SCORE)
     }
 
-    /// Whether the range is a part of a list or of a score index.
+    /// Whether the range is a part of a list, a stream or a score index.
     pub fn is_ordered(&self) -> bool {
-        self.is_by_score() || self.tag() == Some(tag(CollectionType::List))
+        self.is_by_score()
+            || CollectionType::ALL.into_iter().any(|kind| kind.has_positions() && self.tag() == Some(tag(kind)))
     }
 
     /// Whether the range is a whole list or a whole score index, so that a read begins at one of its ends.

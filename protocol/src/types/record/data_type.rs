@@ -14,10 +14,11 @@ pub enum CollectionType {
     Set = 2,
     SortedSet = 3,
     List = 4,
+    Stream = 5,
 }
 
 impl CollectionType {
-    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+    pub const ALL: [Self; 5] = [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Stream];
 
     /// Returns the name by which Redis knows the type.
     pub fn name(self) -> &'static str {
@@ -26,12 +27,23 @@ impl CollectionType {
             Self::Set => "set",
             Self::SortedSet => "zset",
             Self::List => "list",
+            Self::Stream => "stream",
         }
     }
 
     /// Whether the elements have an order that clients see, and so two ends.
     pub fn is_ordered(self) -> bool {
-        matches!(self, Self::SortedSet | Self::List)
+        self == Self::SortedSet || self.has_positions()
+    }
+
+    /// Whether the node names the elements, and these names have the order that clients see.
+    pub fn has_positions(self) -> bool {
+        matches!(self, Self::List | Self::Stream)
+    }
+
+    /// Returns the oldest protocol that has records for the elements.
+    pub(crate) fn min_protocol(self) -> MinProtocol {
+        if self == Self::Stream { MinProtocol::V5 } else { MinProtocol::V4 }
     }
 
     /// Whether clients can increment the elements. Only such elements have parts, resets and tombstones.
@@ -55,6 +67,6 @@ pub enum MinProtocol {
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,
-    /// Bulk removals; parts of float increments, and their resets.
+    /// Streams; bulk removals; parts of float increments, and their resets.
     V5 = 5,
 }

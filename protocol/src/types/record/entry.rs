@@ -46,7 +46,7 @@ pub struct BulkRemoval {
     pub kind: CollectionType,
     /// The op depends on all of these.
     pub seen: SeenOps,
-    /// The part of a list that a trim keeps.
+    /// The part of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
     /// Whether the writer's node had nothing left of these elements but the tombstones of those that the entry names. A node
     /// whose key has no sibling beyond `seen` then need not look for survivors.
@@ -87,7 +87,7 @@ impl ElementEntry {
     fn min_protocol(&self) -> MinProtocol {
         let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
         let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
-        of_value.max(of_meta).max(MinProtocol::V4)
+        of_value.max(of_meta).max(self.name.kind().min_protocol())
     }
 
     /// Returns at least the length of the entry's encoding.

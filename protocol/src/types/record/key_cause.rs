@@ -29,6 +29,8 @@ pub enum KeyCause {
     Flush = 20,
     SetBit = 21,
     SortStore = 22,
+    XSetId = 24,
+    XGroupSetId = 25,
 }
 
 impl KeyCause {
@@ -38,7 +40,7 @@ impl KeyCause {
         let all = [
             Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
             ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
-            Rename, Move, Copy, Flush, SetBit, SortStore,
+            Rename, Move, Copy, Flush, SetBit, SortStore, XSetId, XGroupSetId,
         ];
         all.into_iter().find(|cause| *cause as u8 == number)
     }

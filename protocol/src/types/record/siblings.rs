@@ -206,6 +206,7 @@ impl Siblings {
             return Some(RecordClass::Legacy(written));
         }
         match self.values().map(|sibling| sibling.meta().since).max() {
+            Some(since) if name.is_note() => Some(RecordClass::Note(since)),
             Some(since) => Some(RecordClass::Live(since)),
             None => Some(RecordClass::dead(written)),
         }

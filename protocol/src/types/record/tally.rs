@@ -17,9 +17,16 @@ pub enum RecordClass {
     Dead(WallMs),
     /// A [legacy record](super::legacy); with its time.
     Legacy(WallMs),
+    /// Like `Live`, for a [note](super::Name::is_note).
+    Note(WallMs),
 }
 
 impl RecordClass {
+    /// Returns the beginning of the life of a record that has a value.
+    pub fn since(self) -> Option<WallMs> {
+        if let Self::Live(since) | Self::Note(since) = self { Some(since) } else { None }
+    }
+
     /// Returns the class of tombstones of which the last was written then. Whole days keep the number of groups small.
     pub(super) fn dead(written: WallMs) -> Self {
         let day = written.plus(Reset::TTL_MS).0 / DAY_MS + 1;
@@ -76,11 +83,18 @@ impl Tally {
     pub(crate) fn values_since(&self, kind: CollectionType, time: WallMs) -> u64 {
         let mut count = 0;
         for group in self.groups_of(kind) {
-            if matches!(group.class, RecordClass::Live(since) if since >= time) {
+            if group.class.since() >= Some(time) {
                 count += group.count;
             }
         }
         count
+    }
+
+    /// Returns how many of [these](Self::values_since) are notes.
+    pub(crate) fn notes_since(&self, kind: CollectionType, time: WallMs) -> u64 {
+        let notes =
+            self.groups_of(kind).filter(|group| matches!(group.class, RecordClass::Note(since) if since >= time));
+        notes.map(|group| group.count).sum()
     }
 
     /// Returns the number of records whose values are all from lives that began before `time`.
@@ -90,7 +104,7 @@ impl Tally {
 
     /// Returns the groups of the records that have a value.
     pub(crate) fn value_groups(&self, kind: CollectionType) -> Vec<RecordGroup> {
-        self.groups_of(kind).filter(|group| matches!(group.class, RecordClass::Live(_))).copied().collect()
+        self.groups_of(kind).filter(|group| group.class.since().is_some()).copied().collect()
     }
 
     /// Notes that a record has changed its class; `None` if it does not exist.

@@ -12,7 +12,7 @@ use super::string::ByteString;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// The value of a key, of a field of a hash, or of an element of a list.
+    /// The value of a key, of a field of a hash, or of an element of a list or a stream.
     String(ByteString),
     /// What one origin added to a counter, a field or a score.
     Part(Arc<Part>),
@@ -102,7 +102,8 @@ impl Value {
             Self::String(ByteString::Text(_)) | Self::NotLoaded => MinProtocol::V1,
             Self::String(ByteString::Binary(_)) => MinProtocol::V3,
             Self::Part(part) => part.total.min_protocol(),
-            Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Score(_) | Self::Tombstone => MinProtocol::V4,
+            Self::Head(kind) | Self::Renewal(DataType::Collection(kind)) => kind.min_protocol(),
+            Self::Renewal(_) | Self::Member | Self::Score(_) | Self::Tombstone => MinProtocol::V4,
             Self::Legacy(legacy) => legacy.min_protocol(),
         }
     }

@@ -10,4 +10,5 @@ mod node;
 mod records;
 mod redis_order;
 mod removals;
+mod streams;
 mod transactions;

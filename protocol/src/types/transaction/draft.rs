@@ -64,5 +64,5 @@ pub(super) enum Edit {
     Set,
     /// Any other write of a string, or a delete.
     Write,
-    Elements(CollectionDraft),
+    Elements(Box<CollectionDraft>),
 }

@@ -63,7 +63,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the number of elements.
+    /// Returns the number of elements, the notes of a stream included.
     pub fn len(&self, key: &str, kind: CollectionType) -> Result<u64> {
         match self.known_len(key, kind)? {
             Some(count) => Ok(count),
@@ -242,7 +242,13 @@ impl Keyspace<'_> {
             stored = stored.outlined(|_| true);
         }
         if growth > 0 && kind == CollectionType::Hash && self.op.writable >= MinProtocol::V5 {
-            ordinal = take_ordinal(&mut item);
+            let hash = begun(&mut item, kind);
+            hash.last_ordinal = hash.last_ordinal.saturating_add(1);
+            ordinal = hash.last_ordinal;
+        }
+        if address.is_note() {
+            let stream = begun(&mut item, kind);
+            stream.notes = stream.notes.saturating_add_signed(growth);
         }
         let mut draft = self.take_collection_draft(key, kind, continued);
         draft.insert(address, ElementChange { name: name.into(), value, edit, cause, ordinal, stored });
@@ -254,10 +260,10 @@ impl Keyspace<'_> {
         key: &str,
         kind: CollectionType,
         continued: Option<Collection>,
-    ) -> CollectionDraft {
+    ) -> Box<CollectionDraft> {
         let mut draft = match self.take_edit(key) {
             Edit::Elements(draft) if draft.changes.kind == kind => draft,
-            _ => CollectionDraft::new(kind, self.limits.value_bytes),
+            _ => CollectionDraft::new(kind, self.limits.value_bytes).into(),
         };
         draft.changes.continued = continued;
         draft
@@ -268,7 +274,7 @@ impl Keyspace<'_> {
         &mut self,
         key: &str,
         item: Option<Item>,
-        draft: CollectionDraft,
+        draft: Box<CollectionDraft>,
         growth: i64,
     ) -> Result<()> {
         let kind = draft.changes.kind;
@@ -302,11 +308,10 @@ impl Keyspace<'_> {
     }
 }
 
-/// Returns the ordinal for a new field of a hash, which begins here if the key has no value.
-fn take_ordinal(item: &mut Option<Item>) -> u64 {
-    let empty = || ShownValue::Collection(Collection::empty(CollectionType::Hash));
+/// Returns the collection of an item, which begins here if the key has no value.
+fn begun(item: &mut Option<Item>, kind: CollectionType) -> &mut Collection {
+    let empty = || ShownValue::Collection(Collection::empty(kind));
     let item = item.get_or_insert_with(|| Item { value: empty(), expiry: ExpiryChange::UNLIMITED });
-    let ShownValue::Collection(hash) = &mut item.value else { unreachable!("the key's type was checked") };
-    hash.last_ordinal = hash.last_ordinal.saturating_add(1);
-    hash.last_ordinal
+    let ShownValue::Collection(collection) = &mut item.value else { unreachable!("the key's type was checked") };
+    collection
 }

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use super::causes::in_order_of_commands;
 use super::collection_draft::ELEMENT_BYTES;
 use super::draft::{Draft, Edit, Item, Outline};
+use super::elements::NewElement;
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use super::list_search::SearchedLists;
 use super::meter::{Meter, OpSize, Supervisor};
@@ -36,8 +37,8 @@ pub struct Keyspace<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
-    pub(super) op: OpSettings,
-    /// How many positions in lists the commands have taken.
+    pub(in crate::types) op: OpSettings,
+    /// How many positions in lists and lanes in streams the commands have taken.
     pub(super) positions: u32,
     meter: Meter<'a>,
     pub(super) drafts: BTreeMap<Key, Draft>,
@@ -216,7 +217,7 @@ impl<'a> Keyspace<'a> {
         let elements = self.elements_to_write(from, collection.kind)?;
         self.delete_stored(to)?;
         for element in elements {
-            self.put_element(to, collection.kind, &element.name, &element.value)?;
+            self.write_element(to, collection.kind, &element.name, NewElement::written(Some(&element.value), None))?;
         }
         if let Some(Draft { item: Some(copied), .. }) = self.drafts.get_mut(to) {
             copied.expiry = expiry;

@@ -1,5 +1,6 @@
 //! The limits of a transaction, and why its commands fail.
 
+use crate::causality::NodeId;
 use crate::types::record::{MinProtocol, Unreadable};
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
@@ -56,6 +57,9 @@ pub struct OpSettings {
     /// A number that only this op has. It makes the positions of new elements in lists unique. The op's dot would not do:
     /// an op that opens an incarnation has none yet.
     pub id: u64,
+    pub node: NodeId,
+    /// A number that only this run of the node has.
+    pub process: u64,
     /// The newest protocol whose forms the op may have.
     pub writable: MinProtocol,
     /// The most elements that a trim names.

@@ -11,8 +11,8 @@ use super::draft::Edit;
 use super::elements::NewElement;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::CollectionType::List;
-use crate::types::record::{Cause, End, MinProtocol, Name, NameRange};
+use crate::types::record::CollectionType::{self, List};
+use crate::types::record::{Cause, End, MinProtocol, Name, NameRange, NoteKind};
 use crate::types::view::Element;
 
 /// Positions are never shortened by a hash, because that would lose their order.
@@ -116,22 +116,27 @@ impl Keyspace<'_> {
     }
 
     /// Removes all elements but those with these ranks, without reading the others. Returns `false` and does nothing if the
-    /// caller must remove them one by one: they are few, a peer is older, or the key also has hidden elements.
-    pub fn trim_in_bulk(&mut self, key: &str, kept: Range<u64>) -> Result<bool> {
-        let item = self.collection(key, List)?;
+    /// caller must remove them one by one: they are few, a peer is older, or the key also has hidden elements. A stream must keep
+    /// all its notes.
+    pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
+        let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
         if self.op.writable < MinProtocol::V5 || stored.count != Some(stored.records) {
             return Ok(false);
         }
         let count = kept.end.saturating_sub(kept.start);
-        let removed = self.len(key, List)? - count;
+        let removed = self.len(key, kind)? - count;
         if removed <= self.op.max_trimmed {
             return Ok(false);
         }
-        let ends = self.ends_of(key, kept)?;
+        let ends = self.ends_of(key, kind, kept)?;
         debug_assert_eq!(ends.is_some(), count > 0, "the list has these ranks");
-        let mut draft = self.take_collection_draft(key, List, Some(stored));
+        let mut draft = self.take_collection_draft(key, kind, Some(stored));
         match ends {
+            Some((first, last)) if last.is_note() => {
+                let (first_note, last_note) = NoteKind::addresses().into_inner();
+                draft.trim(first.min(first_note)..=last_note, count);
+            }
             Some((first, last)) => draft.trim(first..=last, count),
             None => draft.remove_written(|_| true),
         }
@@ -140,11 +145,11 @@ impl Keyspace<'_> {
     }
 
     /// Returns the addresses of the first and the last element with these ranks.
-    fn ends_of(&self, key: &str, ranks: Range<u64>) -> Result<Option<(Name, Name)>> {
+    fn ends_of(&self, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<(Name, Name)>> {
         if ranks.is_empty() {
             return Ok(None);
         }
-        let at = |rank| self.ranked(key, List, rank..rank + 1)?.1.next().transpose();
+        let at = |rank| self.ranked(key, kind, rank..rank + 1)?.1.next().transpose();
         Ok(at(ranks.start)?.zip(at(ranks.end - 1)?).map(|(first, last)| (first.address, last.address)))
     }
 

@@ -19,6 +19,7 @@ mod ranks;
 mod redis_order;
 mod sorted_set;
 mod span;
+mod stream;
 mod string;
 
 pub use draft::{Item, Outline};
@@ -27,3 +28,4 @@ pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings}
 pub use meter::{OpSize, Supervisor};
 pub use redis_order::{MAX_SORTED_ELEMENTS, sort_in_redis_order};
 pub use span::Span;
+pub use stream::{DeliveryLimits, GroupDelivery, GroupLag, GroupName, GroupStart, NewId, StreamSummary};

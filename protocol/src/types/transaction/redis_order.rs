@@ -53,7 +53,7 @@ pub fn sort_in_redis_order(elements: &mut [Element]) {
             elements.sort_by_cached_key(|member| whole_number(&member.name));
         }
         CollectionType::SortedSet => elements.sort_by_cached_key(|member| (member.score(), member.name.clone())),
-        CollectionType::Set | CollectionType::List => {}
+        CollectionType::Set | CollectionType::List | CollectionType::Stream => {}
     }
 }
 

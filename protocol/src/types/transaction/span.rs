@@ -40,6 +40,11 @@ impl Span {
         Self { kind, is_by_score: kind == SortedSet, start: Vec::new(), end: None }
     }
 
+    /// Returns the elements before a position.
+    pub(super) fn before(kind: CollectionType, position: &[u8]) -> Self {
+        Self { end: Some(position.into()), ..Self::all(kind) }
+    }
+
     pub fn of_scores(min: Bound<Score>, max: Bound<Score>) -> Self {
         let start = match min {
             Bound::Included(min) => min.to_bytes().into(),

@@ -1,11 +1,11 @@
-//! Collections: hashes, sets, sorted sets and lists. Each element has a record of its own, with siblings like a key's. So a
+//! Collections: hashes, sets, sorted sets, lists and streams. Each element has a record of its own, with siblings like a key's. So a
 //! command costs what it touches, a removal takes the elements that it had seen, and an element that another node added
 //! meanwhile stays. Elements of an earlier [life](super::life) are hidden.
 
 use std::sync::Arc;
 
 use super::legacy::elements::{self as legacy, LegacyLayer};
-use super::{number, scores};
+use super::{number, scores, stream};
 use crate::causality::WallMs;
 use crate::types::record::{
     CollectionType, Key, KeyStates, Name, NameRange, Score, Sibling, Siblings, Tally, Unreadable, Value, join,
@@ -20,6 +20,8 @@ pub struct Collection {
     pub(super) since: WallMs,
     /// `None` if the elements must be counted, because of `legacy`.
     pub(crate) count: Option<u64>,
+    /// How many of them are [notes](Name::is_note).
+    pub(crate) notes: u64,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
     /// The highest [ordinal](crate::types::Meta::ordinal) that a field has got.
@@ -61,12 +63,14 @@ pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Result<(Name, Option<Element>
 impl Collection {
     /// Returns a collection that shows none of the stored records.
     pub(crate) fn empty(kind: CollectionType) -> Self {
-        Self::whole(kind, WallMs(0), 0)
+        Self::whole(kind, WallMs(0), &Tally::default())
     }
 
     /// Returns a collection that shows all stored records.
-    pub(super) fn whole(kind: CollectionType, since: WallMs, count: u64) -> Self {
-        Self { kind, since, count: Some(count), records: count, last_ordinal: 0, legacy: LegacyLayer::default() }
+    pub(super) fn whole(kind: CollectionType, since: WallMs, tally: &Tally) -> Self {
+        let count = tally.records();
+        let notes = tally.notes_since(kind, since);
+        Self { kind, since, count: Some(count), notes, records: count, last_ordinal: 0, legacy: LegacyLayer::default() }
     }
 
     /// Returns the collection of a life, unless the tally shows that it has no element.
@@ -74,7 +78,16 @@ impl Collection {
         let records = tally.records_of(kind);
         let most = tally.values_since(kind, since) + legacy.len();
         let is_exact = records == 0 || !(legacy.lies_beneath() || legacy.hides_some_of(since));
-        (most > 0).then_some(Self { kind, since, count: is_exact.then_some(most), records, last_ordinal: 0, legacy })
+        let notes = tally.notes_since(kind, since);
+        (most > 0).then_some(Self {
+            kind,
+            since,
+            count: is_exact.then_some(most),
+            notes,
+            records,
+            last_ordinal: 0,
+            legacy,
+        })
     }
 
     /// Returns the collection with the last ordinal of its heads.
@@ -82,10 +95,11 @@ impl Collection {
         Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
 
+    /// Returns the number of [listed](NameRange::listed) elements.
     pub fn len(&self, key: &str, records: &dyn KeyStates) -> Result<u64, Unreadable> {
         match self.count {
-            Some(count) => Ok(count),
-            None => self.elements(key, records, &NameRange::of(self.kind)).map(|element| element.and(Ok(1))).sum(),
+            Some(count) => Ok(count - self.notes),
+            None => self.elements(key, records, &NameRange::listed(self.kind)).map(|element| element.and(Ok(1))).sum(),
         }
     }
 
@@ -163,7 +177,7 @@ impl Collection {
         }))
     }
 
-    /// Encodes a hash or a sorted set as a MessagePack map, and a set or a list as an array.
+    /// Encodes a hash, a sorted set or a stream as a MessagePack map, and a set or a list as an array.
     /// Returns `None` if that takes more than `max_bytes`.
     pub fn to_msgpack(
         &self,
@@ -171,14 +185,14 @@ impl Collection {
         records: &dyn KeyStates,
         max_bytes: usize,
     ) -> Result<Option<Vec<u8>>, Unreadable> {
-        if self.count.is_some_and(|count| count > max_bytes as u64) {
+        if self.count.is_some_and(|count| count - self.notes > max_bytes as u64) {
             return Ok(None);
         }
         let mut items = rmp::encode::ByteBuf::new();
         let mut count = 0;
-        for element in self.elements(key, records, &NameRange::in_order(self.kind)) {
+        for element in self.elements(key, records, &NameRange::listed(self.kind)) {
             let element = element?;
-            if self.kind != CollectionType::List {
+            if !self.kind.has_positions() {
                 write_msgpack(&mut items, &element.name);
             }
             match self.kind {
@@ -186,6 +200,7 @@ impl Collection {
                 CollectionType::SortedSet => {
                     let Ok(()) = rmp::encode::write_f64(&mut items, element.score().get());
                 }
+                CollectionType::Stream => stream::write_entry(&mut items, &element),
                 CollectionType::Set => {}
             }
             count += 1;
@@ -195,7 +210,9 @@ impl Collection {
         }
         let mut length = rmp::encode::ByteBuf::new();
         let Ok(_) = match self.kind {
-            CollectionType::Hash | CollectionType::SortedSet => rmp::encode::write_map_len(&mut length, count),
+            CollectionType::Hash | CollectionType::SortedSet | CollectionType::Stream => {
+                rmp::encode::write_map_len(&mut length, count)
+            }
             CollectionType::Set | CollectionType::List => rmp::encode::write_array_len(&mut length, count),
         };
         Ok(Some([length.as_slice(), items.as_slice()].concat()))
@@ -236,6 +253,7 @@ impl Collection {
             [only @ Sibling { value: Value::String(string), .. }] if self.shows(only) => {
                 Some(string.clone().into_bytes())
             }
+            _ if self.kind == CollectionType::Stream => stream::value(name, shown),
             _ => number::element_value(record, shown, None),
         }
     }

@@ -241,7 +241,7 @@ impl<'a> GarbageSchedule<'a> {
                     self.add(at, Garbage::Tombstones(kind, class))
                 }
                 RecordClass::Legacy(through) => self.add(through, Garbage::Legacy(Clearing { kind, through })),
-                RecordClass::Dead(_) | RecordClass::Live(_) => {}
+                RecordClass::Dead(_) | RecordClass::Live(_) | RecordClass::Note(_) => {}
             }
         }
         if !key.tally.is_empty() {

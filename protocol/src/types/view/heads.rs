@@ -7,7 +7,7 @@ use super::legacy::forms as legacy;
 use super::life::Life;
 use super::shown::{KeyValue, ShownValue};
 use crate::causality::WallMs;
-use crate::types::record::{CollectionType, RecordClass, RecordGroup, Sibling, Siblings, Value};
+use crate::types::record::{CollectionType, Sibling, Siblings, Value};
 
 /// Returns what a head says, unless it does not count.
 pub(super) fn life(key: &Siblings, head: &Sibling) -> Option<Life> {
@@ -45,8 +45,9 @@ pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValu
 /// Returns the head and the collection of a key that holds one collection and nothing else, as most such keys do.
 pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> {
     let [head] = key.as_slice() else { return None };
-    let &[RecordGroup { kind, class, count }] = key.tally.groups() else { return None };
+    let Value::Head(kind) = head.value else { return None };
     let since = head.meta().since;
-    let is_whole = matches!(head.value, Value::Head(of) if of == kind) && class == RecordClass::Live(since);
-    is_whole.then(|| (head, Collection::whole(kind, since, count).numbered_by(&[head])))
+    let is_whole = !key.tally.is_empty()
+        && key.tally.groups().iter().all(|group| group.kind == kind && group.class.since() == Some(since));
+    is_whole.then(|| (head, Collection::whole(kind, since, &key.tally).numbered_by(&[head])))
 }

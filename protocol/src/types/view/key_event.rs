@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use super::collection::Collection;
 use super::shown::{KeyValue, ShownValue};
+use super::stream;
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::record::{
     BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, KeyCause, Siblings, Unreadable, Value,
@@ -36,6 +37,7 @@ impl KeyEvent {
             CollectionType::Set => (b's', ["sadd", "srem"]),
             CollectionType::SortedSet => (b'z', ["zadd", "zrem"]),
             CollectionType::List => (b'l', ["rpush", "lrem"]),
+            CollectionType::Stream => (b't', ["xadd", "xtrim"]),
         };
         names.map(|name| Self { class, name })
     }
@@ -71,6 +73,8 @@ impl KeyEvent {
             KeyCause::ZRemRangeByRank => (b'z', "zremrangebyrank"),
             KeyCause::ZRemRangeByScore => (b'z', "zremrangebyscore"),
             KeyCause::ZRemRangeByLex => (b'z', "zremrangebylex"),
+            KeyCause::XSetId => (b't', "xsetid"),
+            KeyCause::XGroupSetId => (b't', "xgroup-setid"),
             _ => return None,
         };
         Some(Self { class, name })
@@ -81,11 +85,12 @@ impl KeyEvent {
         if removal.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
     }
 
-    /// Returns the event for an element of a list or a sorted set, or for a removed element of any type.
-    fn of_element(element: &ElementEntry) -> Self {
+    /// Returns the event for an element of an ordered type, or for a removed element of any type.
+    fn of_element(element: &ElementEntry) -> Option<Self> {
         let kind = element.name.kind();
         let [written, removed] = Self::of_elements(kind);
         let name = match (kind, element.cause, &element.value) {
+            (CollectionType::Stream, ..) => stream::event_name(element)?,
             (_, Some(Cause::Push(End::First)), _) => "lpush",
             (CollectionType::List, Some(Cause::Pop(End::First)), _) => "lpop",
             (CollectionType::List, Some(Cause::Pop(End::Last)), _) => "rpop",
@@ -98,7 +103,7 @@ impl KeyEvent {
             (CollectionType::List, None, _) => "lset",
             _ => written.name,
         };
-        Self { name, ..written }
+        Some(Self { name, ..written })
     }
 }
 
@@ -224,8 +229,8 @@ impl KeyTransition<'_> {
         let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_removal());
         let mut events = Vec::new();
         let bulk = self.entry.removal_of(kind).map(KeyEvent::of_removal);
-        let removed = removed.into_iter().map(KeyEvent::of_element).chain(bulk).filter(|_| had_elements);
-        for event in written.into_iter().map(KeyEvent::of_element).chain(removed) {
+        let removed = removed.into_iter().filter_map(KeyEvent::of_element).chain(bulk).filter(|_| had_elements);
+        for event in written.into_iter().filter_map(KeyEvent::of_element).chain(removed) {
             if !events.contains(&event) {
                 events.push(event);
             }

@@ -23,6 +23,7 @@ mod life;
 mod number;
 mod scores;
 mod shown;
+mod stream;
 pub(super) mod values;
 
 pub(super) use collection::Walk;

@@ -64,20 +64,24 @@ impl Change {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
             Self::Set(value, ExpiryChange::Set(Ttl::Millis(_))) => value.min_protocol().max(MinProtocol::V3),
             Self::Set(value, ExpiryChange::Keep(expiry)) => value.min_protocol().max(expiry.min_protocol()),
-            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => MinProtocol::V4,
+            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
             Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
             Self::Caused(_, change) => change.min_protocol(),
         }
     }
 
-    /// Whether the change only deletes a key or elements.
+    /// Whether the change only deletes a key or elements. The notes of a stream may change, so that consumers can empty it.
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Delete | Self::RemoveExpired(_) => true,
             Self::Caused(_, change) => change.only_removes(),
             Self::Elements(changes, None | Some(ExpiryChange::Keep(_))) => {
-                changes.elements.values().all(|element| element.value.is_none())
+                let is_continued = changes.continued.is_some();
+                changes
+                    .elements
+                    .iter()
+                    .all(|(name, element)| element.value.is_none() || (is_continued && name.is_note()))
             }
             Self::Elements(..) | Self::Set(..) | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => false,
         }
@@ -167,7 +171,7 @@ pub struct ElementChanges {
     pub(crate) continued: Option<Collection>,
     /// Boxed, because a map takes room for eleven at once, and an op may change one element of many collections.
     pub(crate) elements: BTreeMap<Name, Box<ElementChange>>,
-    /// Set if the transaction took too many elements from the list that it continues to name them.
+    /// Set if the transaction took too many elements from the list or stream that it continues to name them.
     pub(crate) trim: Option<ListTrim>,
     /// About their size in an op.
     pub(crate) bytes: usize,

@@ -104,6 +104,10 @@ fn element_entry(
         (ElementEdit::AddScore(amount), Some(collection)) => {
             increment(next, collection, &change.stored, |part| amount.added_to(part))
         }
+        // A note carries on only the values that it has merged. A late renewal can show the others again.
+        (_, Some(stream)) if address.is_note() && change.value.is_some() => {
+            (written_value(next, stream.kind, change), next.replace(&change.stored, |sibling| stream.shows(sibling)))
+        }
         _ => (written_value(next, address.kind(), change), next.replace_all(&change.stored)),
     };
     let over = legacy::old_keys::stamp_over(next, continued, change);
@@ -143,7 +147,9 @@ fn written_value(next: NextOp, kind: CollectionType, change: &ElementChange) -> 
             next.restarted_part(Restart { base: base.map(ScoreChange::base), amount: change.to_total() })
         }
         (ElementEdit::Restart(restart), _) => next.restarted_part(restart),
-        (ElementEdit::Write, CollectionType::Hash | CollectionType::List) => Value::from_bytes(bytes),
+        (ElementEdit::Write, CollectionType::Hash | CollectionType::List | CollectionType::Stream) => {
+            Value::from_bytes(bytes)
+        }
         (ElementEdit::Write, CollectionType::Set) => Value::Member,
         (ElementEdit::Write, CollectionType::SortedSet) => {
             Value::Score(Score::from_bytes(bytes).unwrap_or(Score::ZERO))

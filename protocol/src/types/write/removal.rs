@@ -15,7 +15,7 @@ pub(super) fn remove_collections(
 ) -> Result<(), Unreadable> {
     for kind in CollectionType::ALL {
         match changes.filter(|changes| changes.kind == kind) {
-            Some(ElementChanges { continued: Some(_), trim: Some(trim), .. }) => trim_list(entry, trim),
+            Some(ElementChanges { continued: Some(_), trim: Some(trim), .. }) => write_trim(entry, kind, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
             _ if entry.siblings.tally.values(kind) == 0 => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
@@ -29,11 +29,11 @@ pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType)
     CollectionRemoval::new(kind, Remover::Node, None).write_in_bulk(entry)
 }
 
-fn trim_list(entry: &mut EntryBuilder<'_>, ListTrim { spared, count }: &ListTrim) {
+fn write_trim(entry: &mut EntryBuilder<'_>, kind: CollectionType, ListTrim { spared, count }: &ListTrim) {
     debug_assert!(entry.writable >= MinProtocol::V5 && entry.seen.context.is_none());
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
-    entry.removals.push(BulkRemoval { kind: CollectionType::List, seen: entry.seen.seen_ops(), spared, is_total });
+    entry.removals.push(BulkRemoval { kind, seen: entry.seen.seen_ops(), spared, is_total });
     entry.notes.spared = Some(*count);
 }
 
@@ -72,7 +72,7 @@ impl CollectionRemoval {
         if self.rest(entry) == 0 {
             return Ok(());
         }
-        if entry.writable < MinProtocol::V5 {
+        if entry.writable.max(self.kind.min_protocol()) < MinProtocol::V5 {
             let plan = ClearingPlan::new(entry, self.kind);
             if !(plan.names_first && self.name_all(entry)?) {
                 plan.write(entry);

@@ -17,7 +17,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::engine::read_versions::ReadVersion;
 use crate::storage::disk::engine::{Engine, EngineWrite};
 use crate::storage::disk::record::{RecordKey, RecordRange};
-use crate::types::{BlockCounts, BlockCut, CollectionType, RecordClass, Siblings};
+use crate::types::{BlockCounts, BlockCut, CollectionType, Siblings};
 
 /// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
 const MIN_BLOCKS: u64 = 2;
@@ -73,7 +73,7 @@ impl Engine {
         for (key, siblings) in states.iter().filter(|(_, siblings)| siblings.tally.records() >= large) {
             for kind in CollectionType::ALL.into_iter().filter(|kind| kind.is_ordered()) {
                 let groups = siblings.tally.groups().iter();
-                let live = groups.filter(|group| group.kind == kind && matches!(group.class, RecordClass::Live(_)));
+                let live = groups.filter(|group| group.kind == kind && group.class.since().is_some());
                 if live.map(|group| group.count).sum::<u64>() >= large {
                     changed.entry((*key, kind)).or_default().is_large = true;
                 }

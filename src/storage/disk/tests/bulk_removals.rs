@@ -9,8 +9,8 @@ use crate::replica::{
     Write, WriteError,
 };
 use crate::storage::disk::record::RecordRange;
-use crate::types::CollectionType::{Hash, List, Set, SortedSet};
-use crate::types::{Change, End, Keyspace, KeyspaceLimits, Score, Sibling, score_index_changes};
+use crate::types::CollectionType::{Hash, List, Set, SortedSet, Stream};
+use crate::types::{Change, End, Keyspace, KeyspaceLimits, NewId, Score, Sibling, score_index_changes};
 
 const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
 const LIMITS: KeyspaceLimits =
@@ -121,6 +121,7 @@ impl StoredNode {
             for name in names.map(u16::to_be_bytes) {
                 match kind {
                     List => keys.push(&key, End::Last, value).unwrap(),
+                    Stream => drop(keys.add_entry(&key, NewId::Any, [value; 2].into_iter()).unwrap()),
                     SortedSet => drop(keys.put_score(&key, &name, Score::new(name[1].into()).unwrap()).unwrap()),
                     Hash | Set => drop(keys.put_element(&key, kind, &name, value).unwrap()),
                 }
@@ -219,7 +220,7 @@ fn refusal(effects: Vec<Effect>) -> Option<WriteError> {
 
 #[test]
 fn store_shows_removals_as_done_through_sweeps_and_restarts() {
-    for (seed, kind) in (0..8).zip(CollectionType::ALL.into_iter().cycle()) {
+    for (seed, kind) in (0..10).zip(CollectionType::ALL.into_iter().cycle()) {
         let mut random = fastrand::Rng::with_seed(seed);
         let key = "k".repeat(if seed < 4 { 1 } else { 300 });
         let [mut node, mut other] = pair(&key, |_| {});
@@ -230,9 +231,12 @@ fn store_shows_removals_as_done_through_sweeps_and_restarts() {
             match random.u8(..16) {
                 0..3 if kind.has_increments() => node.increment(kind, names),
                 0..6 => drop(node.put(kind, names, b"1")),
+                6 if kind == Stream => drop(
+                    node.transact(|keys| keys.trim_entries(&key, keys.stream_length(&key).unwrap() * 7 / 8).unwrap()),
+                ),
                 6 if kind == List => drop(node.transact(|keys| {
                     let length = keys.len(&key, List).unwrap();
-                    keys.trim_in_bulk(&key, length / 8..length / 4).unwrap();
+                    keys.trim_in_bulk(&key, List, length / 8..length / 4).unwrap();
                 })),
                 6 => drop(node.transact(|keys| {
                     names.for_each(|name| _ = keys.remove_element(&key, kind, &name.to_be_bytes()).unwrap())
@@ -345,7 +349,7 @@ fn scan_ends_although_a_trim_follows_each_slice() {
     deleter.push_to(&mut worker);
     let mut slices = 0;
     while worker.replica.has_deferred_work() {
-        worker.transact(|keys| assert!(keys.trim_in_bulk("k", 5..keys.len("k", List).unwrap()).unwrap()));
+        worker.transact(|keys| assert!(keys.trim_in_bulk("k", List, 5..keys.len("k", List).unwrap()).unwrap()));
         worker.feed(Input::Resume);
         slices += 1;
         assert!(slices < 10, "the scan begins anew for ever");

@@ -22,7 +22,7 @@ const ELEMENT_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], b"\xff", b"a"];
 /// The members of sorted sets, in order. The addresses of the two long ones have the opposite order.
 const MEMBER_NAMES: [&[u8]; NAMES] = [b"", &[b'n'; 257], &[b'n'; 259], b"\xff"];
 
-const KINDS: [(ValueKind, CollectionType); CollectionType::ALL.len()] = [
+const KINDS: [(ValueKind, CollectionType); 4] = [
     (ValueKind::Hash, CollectionType::Hash),
     (ValueKind::Set, CollectionType::Set),
     (ValueKind::SortedSet, CollectionType::SortedSet),
@@ -206,7 +206,7 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
 
 /// `LTRIM`. The `kept` ranks lie within the list. They may be none or all, and the key may have no value.
 pub(super) fn trim(keys: &mut Keyspace<'_>, key: &str, kept: Range<u64>) -> Result<(), KeyspaceError> {
-    if keys.trim_in_bulk(key, kept.clone())? {
+    if keys.trim_in_bulk(key, CollectionType::List, kept.clone())? {
         return Ok(());
     }
     let kind = CollectionType::List;

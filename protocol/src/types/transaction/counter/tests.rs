@@ -129,6 +129,7 @@ impl NumberCluster {
             id: 0,
             writable: self.writable,
             max_trimmed: 0,
+            ..OpSettings::default()
         })
     }
 

@@ -15,7 +15,7 @@ impl Clearing {
     pub(crate) fn latest(tally: &Tally, kind: CollectionType) -> Option<Self> {
         match tally.groups_of(kind).last()?.class {
             RecordClass::Legacy(through) => Some(Self { kind, through }),
-            RecordClass::Live(_) | RecordClass::Dead(_) => None,
+            RecordClass::Live(_) | RecordClass::Note(_) | RecordClass::Dead(_) => None,
         }
     }
 

@@ -37,7 +37,7 @@ impl Workload {
             (1, _) => keys.renew(KEY, Ttl::Millis(50)).unwrap(),
             (2..6, _) => some.for_each(|it| assert!(keys.remove_element(KEY, self.kind, &it.name).unwrap())),
             (6..8, _) => (0..count.min(20)).for_each(|_| drop(keys.pop(KEY, self.kind, end).unwrap())),
-            (8..12, List) => drop(keys.trim_in_bulk(KEY, first / 4..length - first / 8).unwrap()),
+            (8..12, List) => drop(keys.trim_in_bulk(KEY, List, first / 4..length - first / 8).unwrap()),
             (12..15, List) => some.for_each(|it| keys.insert(KEY, &it, end, &[random.u8(..)]).unwrap()),
             (15..18, List) => some.for_each(|it| _ = keys.put_element(KEY, List, &it.name, &[random.u8(..)]).unwrap()),
             (_, List) => (0..count).for_each(|_| keys.push(KEY, end, &[random.u8(..)]).unwrap()),

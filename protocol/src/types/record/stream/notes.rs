@@ -1,0 +1,179 @@
+//! The notes of a stream: their names, their values, and how concurrent values merge. Nodes store and send these bytes, so
+//! their meaning must stay the same in later releases.
+
+use std::cmp::Ordering;
+use std::ops::RangeInclusive;
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::id::StreamId;
+use super::lanes::Lanes;
+use crate::types::record::CollectionType::Stream;
+use crate::types::record::Name;
+
+/// The first byte of a note's name. Below, `#` stands for the [hash](name_hash) of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoteKind {
+    /// The [`StreamState`].
+    State = 1,
+    /// The old [`Lanes`] of the state; by #group and epoch, those of a group.
+    Archive = 2,
+    /// By process, the id of its lane. No other process writes this note. So a delete of the stream ends the lane, even if a
+    /// concurrent write keeps the state.
+    Writer = 3,
+    /// By name, a [`ConsumerGroup`].
+    Group = 4,
+    /// By #group and name, when a consumer was last seen.
+    Consumer = 5,
+    /// By #group and id, a [`PendingEntry`].
+    Pending = 6,
+    /// By #group, #consumer and id, nothing. It finds the pending entries of one consumer.
+    Assignment = 7,
+}
+
+impl NoteKind {
+    /// Returns `None` for an entry.
+    pub(crate) fn of(name: &[u8]) -> Option<Self> {
+        use NoteKind::*;
+        let all = [State, Archive, Writer, Group, Consumer, Pending, Assignment];
+        all.into_iter().find(|kind| name.first() == Some(&(*kind as u8)))
+    }
+
+    pub(crate) fn at(address: &Name) -> Option<Self> {
+        address.is_note().then(|| Self::of(&address.as_bytes()[1..]))?
+    }
+
+    pub(crate) fn name(self, parts: &[&[u8]]) -> Vec<u8> {
+        let mut name = Vec::with_capacity(64);
+        name.push(self as u8);
+        for part in parts {
+            name.extend_from_slice(part);
+        }
+        name
+    }
+
+    /// Returns a range that has all notes, and no entry.
+    pub(crate) fn addresses() -> RangeInclusive<Name> {
+        Name::new(Stream, &[Self::State as u8])..=Name::new(Stream, &[u8::MAX])
+    }
+}
+
+pub(crate) fn name_hash(name: &[u8]) -> [u8; 16] {
+    xxh3_128(name).to_be_bytes()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct StreamState {
+    #[n(0)]
+    pub last_id: StreamId,
+    #[n(1)]
+    pub max_deleted_id: StreamId,
+    #[n(2)]
+    pub(crate) lanes: Lanes,
+    /// How often a client has set the number of added entries.
+    #[n(3)]
+    pub(crate) epoch: u64,
+    /// That number, less the entries of all lanes.
+    #[n(4)]
+    pub(crate) added_offset: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct ConsumerGroup {
+    /// The greatest id that the group has delivered, or was set to.
+    #[n(0)]
+    pub last_id: StreamId,
+    /// A client has told the group to skip all entries up to this id.
+    #[n(1)]
+    pub(crate) floor: StreamId,
+    #[n(2)]
+    pub(crate) positions: Lanes,
+    /// How often a client has set the group's id. That wins against concurrent reads.
+    #[n(3)]
+    pub(crate) epoch: u64,
+    /// As Redis counts them.
+    #[n(4)]
+    pub(crate) entries_read: Option<i64>,
+}
+
+/// An entry that was delivered, and is not acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct PendingEntry {
+    #[n(0)]
+    pub consumer: ByteVec,
+    /// Cluster time.
+    #[n(1)]
+    pub delivered_ms: u64,
+    #[n(2)]
+    pub deliveries: u64,
+    /// The consumers of older concurrent deliveries. They have assignments, too. Only a merge fills this in.
+    #[n(3)]
+    pub(crate) rivals: Vec<ByteVec>,
+}
+
+impl StreamState {
+    fn merged(self, other: Self) -> Self {
+        let (epoch, added_offset) = (self.epoch, self.added_offset).max((other.epoch, other.added_offset));
+        Self {
+            last_id: self.last_id.max(other.last_id),
+            max_deleted_id: self.max_deleted_id.max(other.max_deleted_id),
+            lanes: self.lanes.merged(&other.lanes),
+            epoch,
+            added_offset,
+        }
+    }
+}
+
+impl ConsumerGroup {
+    fn merged(self, other: Self) -> Self {
+        match self.epoch.cmp(&other.epoch) {
+            Ordering::Greater => self,
+            Ordering::Less => other,
+            Ordering::Equal => Self {
+                last_id: self.last_id.max(other.last_id),
+                floor: self.floor.max(other.floor),
+                positions: self.positions.merged(&other.positions),
+                epoch: self.epoch,
+                entries_read: self.entries_read.max(other.entries_read),
+            },
+        }
+    }
+}
+
+impl PendingEntry {
+    pub fn new(consumer: &[u8], delivered_ms: u64, deliveries: u64) -> Self {
+        Self { consumer: consumer.to_vec().into(), delivered_ms, deliveries, rivals: Vec::new() }
+    }
+
+    fn merged(mut self, newer: Self) -> Self {
+        self.rivals.push(self.consumer);
+        self.rivals.extend(newer.rivals);
+        Self { rivals: self.rivals, ..newer }
+    }
+}
+
+pub(crate) fn encode_note(note: &impl Encode<()>) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(128);
+    minicbor::encode(note, &mut bytes).expect("writing to memory can't fail");
+    bytes
+}
+
+pub(crate) fn decode_note<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> {
+    minicbor::decode(bytes).ok()
+}
+
+/// Merges concurrent values, which come oldest first. Returns `None` if the newest holds as it is.
+pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
+    fn reduce<T: Encode<()> + for<'b> Decode<'b, ()>>(values: &[&[u8]], merge: fn(T, T) -> T) -> Option<Vec<u8>> {
+        Some(encode_note(&values.iter().copied().filter_map(decode_note).reduce(merge)?))
+    }
+    match kind {
+        NoteKind::State => reduce(values, StreamState::merged),
+        NoteKind::Archive => reduce(values, |one: Lanes, other| one.merged(&other)),
+        NoteKind::Group => reduce(values, ConsumerGroup::merged),
+        NoteKind::Pending => reduce(values, PendingEntry::merged),
+        NoteKind::Writer | NoteKind::Consumer | NoteKind::Assignment => None,
+    }
+}

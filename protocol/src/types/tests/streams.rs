@@ -1,0 +1,121 @@
+use super::node::{KEY, TestNode, exchange, pair};
+use crate::causality::{NodeId, WallMs};
+use crate::types::{DeliveryLimits, GroupName, GroupStart, Keyspace, KeyspaceError, NewId, PendingEntry, StreamId};
+
+const GROUP: GroupName = GroupName { key: KEY, name: b"g" };
+
+fn id(ms: u64) -> StreamId {
+    StreamId { ms, sequence: 0 }
+}
+
+fn add(keys: &mut Keyspace<'_>, ms: u64) -> Result<(), KeyspaceError> {
+    assert!(keys.add_entry(KEY, NewId::Exact(id(ms)), [&b"f"[..], b"v"].into_iter())?.is_some());
+    Ok(())
+}
+
+fn start(keys: &mut Keyspace<'_>) -> Result<(), KeyspaceError> {
+    keys.start_group(GROUP, GroupStart::After(StreamId::ZERO), None)
+}
+
+/// Delivers all new entries, and returns the times of their ids.
+fn deliver(node: &mut TestNode, consumer: &[u8]) -> Vec<u64> {
+    let mut times = Vec::new();
+    node.run(|keys| {
+        let limits = DeliveryLimits { entries: usize::MAX, bytes: usize::MAX, skipped: usize::MAX };
+        for entry in keys.deliver(GROUP, keys.group(GROUP)?.unwrap(), limits)?.entries {
+            let id = StreamId::of_name(&entry.name);
+            keys.put_pending(GROUP, id, &PendingEntry::new(consumer, keys.now().0, 1))?;
+            times.push(id.ms);
+        }
+        keys.see_consumer(GROUP, consumer)
+    });
+    times
+}
+
+/// Adds an entry as another process of the node.
+fn add_after_restart(node: &mut TestNode, ms: u64) {
+    node.run(|keys| {
+        keys.op.process = ms;
+        add(keys, ms)
+    });
+}
+
+#[test]
+fn ids_stay_in_the_range_of_their_node() {
+    let next = |sequence, node| StreamId { ms: 5, sequence }.next_at(WallMs(4), NodeId(node)).unwrap().to_string();
+    assert_eq!([next(0, 0), next(2_097_150, 0), next(2_097_151, 0)], ["5-1", "5-2097151", "6-0"]);
+    assert_eq!([next(0, 1), next(2_097_152, 1), next(4_194_304, 1)], ["5-2097152", "5-2097153", "6-2097152"]);
+    assert_eq!(next((1 << 53) - 2, u32::MAX), "5-9007199254740991");
+}
+
+#[test]
+fn restarts_make_no_write_larger_and_lose_no_late_entry() {
+    let [mut here, mut there] = pair();
+    here.run(start);
+    here.run(|keys| add(keys, 2_000));
+    assert_eq!(deliver(&mut here, b"c"), [2_000]);
+    (1_000..1_300).for_each(|ms| add_after_restart(&mut there, ms));
+    exchange(&mut here, &mut there);
+    assert_eq!(deliver(&mut here, b"c"), Vec::from_iter(1_000..1_300));
+    here.run(|keys| add(keys, 2_001));
+    assert_eq!(deliver(&mut here, b"c"), [2_001]);
+    assert!(here.log.iter().rev().take(2).all(|op| op.entries[0].size() < 1_000));
+    assert_eq!(here.keys().stream_summary(KEY).unwrap().entries_added, 302);
+}
+
+#[test]
+fn new_start_of_a_group_wins_against_a_concurrent_delivery() {
+    let [mut here, mut there] = pair();
+    here.run(|keys| start(keys).and_then(|()| add(keys, 1)));
+    exchange(&mut here, &mut there);
+    here.run(start);
+    assert_eq!(deliver(&mut there, b"c"), [1]);
+    exchange(&mut here, &mut there);
+    assert_eq!(deliver(&mut there, b"c"), [1]);
+}
+
+#[test]
+fn group_that_outlives_a_delete_delivers_ids_that_are_given_again() {
+    let [mut here, mut there] = pair();
+    here.run(|keys| start(keys).and_then(|()| add(keys, 5)));
+    exchange(&mut here, &mut there);
+    here.run(|keys| keys.delete(KEY));
+    here.run(|keys| add(keys, 1));
+    assert_eq!(deliver(&mut there, b"c"), [5]);
+    exchange(&mut here, &mut there);
+    assert_eq!(deliver(&mut there, b"c"), [1]);
+}
+
+#[test]
+fn concurrent_deliveries_are_one_pending_entry_and_leave_no_record() {
+    let [mut here, mut there] = pair();
+    here.run(|keys| start(keys).and_then(|()| add(keys, 1)));
+    exchange(&mut here, &mut there);
+    let records = here.records.elements.len();
+    assert_eq!([deliver(&mut here, b"older"), deliver(&mut there, b"newer")], [[1], [1]]);
+    exchange(&mut here, &mut there);
+    let count = |consumer| here.keys().pending_entries(GROUP, consumer, id(0)..=id(9)).unwrap().count();
+    assert_eq!([None, Some(&b"older"[..]), Some(b"newer")].map(count), [1, 0, 1]);
+    here.run(|keys| keys.acknowledge(GROUP, id(1)));
+    assert_eq!(here.records.elements.len(), records + 2, "only the consumers stay");
+}
+
+/// Later releases must read these bytes.
+#[test]
+fn records_have_their_golden_bytes() {
+    let [_, mut node] = pair();
+    node.run(start);
+    for ms in [1, 2] {
+        node.run(|keys| {
+            (keys.op.id, keys.op.process) = (10 + ms, 20 + ms);
+            add(keys, ms)
+        });
+    }
+    deliver(&mut node, b"c");
+    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+    let mut text = format!("key {}\n", hex(&crate::format::siblings::encode(&node.records.key)));
+    for element in node.elements(crate::types::CollectionType::Stream) {
+        text += &format!("{} {}\n", hex(element.address.as_bytes()), hex(&element.value));
+    }
+    assert!(text == include_str!("stream-records.txt"), "the records are:\n{text}");
+}

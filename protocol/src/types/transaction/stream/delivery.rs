@@ -1,0 +1,119 @@
+//! Finds the entries that a group has not delivered. One walk by id serves all lanes. It begins at the lowest position of a lane
+//! that has such entries, and skips the delivered ones of other lanes.
+
+use super::groups::GroupName;
+use crate::types::record::{ConsumerGroup, End, EntryContent, Lane, StreamId, StreamState};
+use crate::types::transaction::keyspace::Keyspace;
+use crate::types::transaction::limits::Result;
+use crate::types::view::Element;
+
+/// A delivery ends when it has reached one of these.
+#[derive(Clone, Copy)]
+pub struct DeliveryLimits {
+    pub entries: usize,
+    pub bytes: usize,
+    pub skipped: usize,
+}
+
+#[derive(Default)]
+pub struct GroupDelivery {
+    pub entries: Vec<Element>,
+    /// Whether a limit has ended it.
+    pub may_have_more: bool,
+}
+
+/// A lane that a group has not passed. Its remaining entries may have been removed.
+pub(super) struct OpenLane {
+    lane: Lane,
+    /// No undelivered entry has a smaller id.
+    pub(super) next: StreamId,
+    /// At least so many entries come before `next`.
+    passed: u64,
+}
+
+impl OpenLane {
+    /// Returns at most how many entries remain.
+    pub(super) fn rest(&self) -> u64 {
+        self.lane.count.saturating_sub(self.passed)
+    }
+
+    /// Returns the group's position after a walk up to an id. The lane may go on at another node, so the position never passes the
+    /// last entry that has arrived.
+    fn position_at(&self, reached: StreamId) -> Lane {
+        if self.lane.last <= reached { self.lane } else { Lane { last: reached, count: self.passed, ..self.lane } }
+    }
+}
+
+/// Returns whether an entry is undelivered, and counts it if so.
+fn take(open: &mut [OpenLane], entry: &Element) -> bool {
+    let Some((lane, number)) = EntryContent(&entry.value).lane_and_number() else { return false };
+    match open.binary_search_by_key(&lane, |open| open.lane.id) {
+        Ok(index) if StreamId::of_name(&entry.name) >= open[index].next => {
+            open[index].passed = number;
+            true
+        }
+        _ => false,
+    }
+}
+
+impl Keyspace<'_> {
+    /// Returns them in the order of their ids.
+    pub(super) fn open_lanes(
+        &self,
+        at: GroupName<'_>,
+        group: &ConsumerGroup,
+        state: &StreamState,
+    ) -> Result<Vec<OpenLane>> {
+        let positions = self.all_positions(at, group)?;
+        let mut open = Vec::new();
+        for &lane in self.all_lanes(at.key, state)?.iter() {
+            let (position, passed) = positions.get(lane.id).map_or((StreamId::ZERO, 0), |it| (it.last, it.count));
+            if let Some(next) = position.max(group.floor).successor().filter(|next| *next <= lane.last) {
+                open.push(OpenLane { lane, next: next.max(lane.first), passed });
+            }
+        }
+        Ok(open)
+    }
+
+    /// Returns at most how many entries a group can deliver. After a delivery without more, that is 0.
+    pub fn most_undelivered(&self, at: GroupName<'_>, group: &ConsumerGroup) -> Result<u64> {
+        Ok(self.open_lanes(at, group, &self.stream_state(at.key)?)?.iter().map(OpenLane::rest).sum())
+    }
+
+    /// Returns the next undelivered entries by id, and moves the group past them. It does not make them pending.
+    pub fn deliver(
+        &mut self,
+        at: GroupName<'_>,
+        mut group: ConsumerGroup,
+        limits: DeliveryLimits,
+    ) -> Result<GroupDelivery> {
+        let state = self.stream_state(at.key)?;
+        let mut open = self.open_lanes(at, &group, &state)?;
+        let mut delivery = GroupDelivery::default();
+        let Some(start) = open.iter().map(|open| open.next).min() else { return Ok(delivery) };
+        let mut reached = open.iter().map(|open| open.lane.last).fold(start, StreamId::max);
+        let mut bytes = 0;
+        let mut skipped = 0;
+        for entry in self.entries(at.key, start..=reached, End::First)? {
+            let entry = entry?;
+            let id = StreamId::of_name(&entry.name);
+            if take(&mut open, &entry) {
+                bytes += entry.value.len();
+                delivery.entries.push(entry);
+            } else {
+                skipped += 1;
+            }
+            if delivery.entries.len() >= limits.entries || bytes >= limits.bytes || skipped >= limits.skipped {
+                delivery.may_have_more = true;
+                reached = id;
+                break;
+            }
+        }
+        for open in open.iter().filter(|open| open.next <= reached) {
+            group.positions.raise(open.position_at(reached));
+        }
+        self.count_read(at.key, &state, &mut group, &delivery.entries)?;
+        self.put_group(at, group)?;
+        Ok(delivery)
+    }
+}

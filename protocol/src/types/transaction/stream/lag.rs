@@ -1,0 +1,94 @@
+//! How far a group is behind. Redis derives that from the group's last id, and gives up if entries after it were deleted. If several
+//! nodes add entries, one id does not tell which are delivered, so the lanes count them.
+
+use super::delivery::OpenLane;
+use super::groups::GroupName;
+use crate::types::record::{ConsumerGroup, End, StreamId, StreamState};
+use crate::types::transaction::keyspace::Keyspace;
+use crate::types::transaction::limits::Result;
+use crate::types::view::Element;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamSummary {
+    pub state: StreamState,
+    pub length: u64,
+    pub first_id: Option<StreamId>,
+    pub entries_added: i64,
+}
+
+/// `None` stands for unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupLag {
+    pub entries_read: Option<i64>,
+    pub lag: Option<i64>,
+}
+
+impl StreamSummary {
+    /// Whether a client has deleted an entry with at least this id, and after the first entry.
+    fn has_hole_from(&self, id: StreamId) -> bool {
+        self.first_id.is_some_and(|first| first.max(id) <= self.state.max_deleted_id)
+    }
+
+    /// Returns how many entries were added up to an id, if the ends of the stream tell.
+    fn added_through(&self, id: StreamId) -> Option<i64> {
+        if self.entries_added == 0 || id == self.state.last_id {
+            return Some(self.entries_added);
+        }
+        let Some(first) = self.first_id else { return (id < self.state.last_id).then_some(self.entries_added) };
+        let trimmed = self.entries_added.wrapping_sub(self.length.cast_signed());
+        (id <= first && !self.has_hole_from(first)).then_some(trimmed.wrapping_add((id == first).into()))
+    }
+}
+
+impl Keyspace<'_> {
+    pub fn stream_summary(&self, key: &str) -> Result<StreamSummary> {
+        let state = self.stream_state(key)?;
+        let in_lanes: u64 = self.all_lanes(key, &state)?.iter().map(|lane| lane.count).sum();
+        Ok(StreamSummary {
+            length: self.stream_length(key)?,
+            first_id: self.outermost_id(key, End::First)?,
+            entries_added: state.added_offset.wrapping_add_unsigned(in_lanes),
+            state,
+        })
+    }
+
+    pub fn group_lag(&self, at: GroupName<'_>, group: &ConsumerGroup, stream: &StreamSummary) -> Result<GroupLag> {
+        let added = stream.entries_added;
+        let open = self.open_lanes(at, group, &stream.state)?;
+        let mut nodes = stream.state.lanes.iter().map(|lane| lane.node);
+        let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
+        if has_several_nodes {
+            // The lanes count removed entries, too, and those that the group was told to skip.
+            let present = match open.iter().map(|open| open.next).min() {
+                Some(next) => stream.length - self.entries_before(at.key, next)?,
+                None => 0,
+            };
+            let lag = present.min(open.iter().map(OpenLane::rest).sum()).cast_signed();
+            return Ok(GroupLag { entries_read: Some(added.wrapping_sub(lag)), lag: Some(lag) });
+        }
+        let counted = group.entries_read.filter(|_| added != 0 && !stream.has_hole_from(group.last_id));
+        let read = counted.or(stream.added_through(group.last_id));
+        Ok(GroupLag { entries_read: group.entries_read, lag: read.map(|read| added.wrapping_sub(read)) })
+    }
+
+    /// Updates what Redis knows of a group that has delivered these entries.
+    pub(super) fn count_read(
+        &self,
+        key: &str,
+        state: &StreamState,
+        group: &mut ConsumerGroup,
+        entries: &[Element],
+    ) -> Result<()> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        let only_counts = group.entries_read.is_some() && state.max_deleted_id < StreamId::of_name(&first.name);
+        let stream = if only_counts { None } else { Some(self.stream_summary(key)?) };
+        for id in entries.iter().map(|entry| StreamId::of_name(&entry.name)) {
+            group.last_id = group.last_id.max(id);
+            group.entries_read = match &stream {
+                Some(stream) if group.entries_read.is_none() || stream.has_hole_from(id) => stream.added_through(id),
+                _ => group.entries_read.map(|read| read.wrapping_add(1)),
+            };
+        }
+        Ok(())
+    }
+}

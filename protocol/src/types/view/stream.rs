@@ -1,0 +1,71 @@
+//! What readers see of the records of a stream, besides what they see of any list.
+
+use std::sync::Arc;
+
+use rmp::encode::ByteBuf;
+
+use super::collection::Element;
+use crate::types::record::{
+    Cause, CollectionType, ElementEntry, Entry, EntryContent, NoteKind, Sibling, Siblings, StreamId, StreamState,
+    decode_note, merged_note, write_msgpack,
+};
+
+/// Returns the value of an entry or a note from its shown siblings.
+pub(super) fn value<'a>(name: &[u8], shown: impl Iterator<Item = &'a Sibling>) -> Option<Arc<[u8]>> {
+    let mut shown = Vec::from_iter(shown);
+    shown.sort_unstable_by_key(|sibling| sibling.age());
+    let values = Vec::from_iter(shown.into_iter().map(bytes));
+    match NoteKind::of(name).and_then(|kind| merged_note(kind, &values)) {
+        Some(merged) => Some(merged.into()),
+        None => values.last().copied().map(Arc::from),
+    }
+}
+
+fn bytes(sibling: &Sibling) -> &[u8] {
+    sibling.value.string().map_or(&[], |string| string.as_bytes())
+}
+
+/// Appends the id of an entry, and an array of its fields and values.
+pub(super) fn write_entry(to: &mut ByteBuf, entry: &Element) {
+    write_msgpack(to, StreamId::of_name(&entry.name).to_string().as_bytes());
+    let words = EntryContent(&entry.value).words();
+    let Ok(_) = rmp::encode::write_array_len(to, words.clone().count() as u32);
+    words.for_each(|word| write_msgpack(to, word));
+}
+
+/// Returns the name of the keyspace notification for a changed element.
+pub(super) fn event_name(element: &ElementEntry) -> Option<&'static str> {
+    let is_new = element.replaces.is_empty();
+    Some(match (NoteKind::at(&element.name), element.is_removal()) {
+        (None, false) => "xadd",
+        (None, true) if element.cause == Some(Cause::Trim) => "xtrim",
+        (None, true) => "xdel",
+        (Some(NoteKind::Group), false) if is_new => "xgroup-create",
+        (Some(NoteKind::Group), true) => "xgroup-destroy",
+        (Some(NoteKind::Consumer), false) if is_new => "xgroup-createconsumer",
+        (Some(NoteKind::Consumer), true) if element.cause.is_none() => "xgroup-delconsumer",
+        _ => return None,
+    })
+}
+
+impl Entry {
+    /// Iterates over the ids that the entry adds to a stream.
+    pub fn added_ids(&self) -> impl Iterator<Item = StreamId> {
+        let elements = if self.collection_type() == Some(CollectionType::Stream) { &self.elements[..] } else { &[] };
+        let added = elements.iter().filter(|element| !element.name.is_note() && !element.is_removal());
+        added.map(|element| StreamId::of_name(element.name.as_bytes()))
+    }
+
+    /// Returns how many of the [added ids](Self::added_ids) are not after the last id of a concurrent write. `before` has the records
+    /// of the entry's elements.
+    pub(crate) fn late_ids(&self, before: &[Siblings]) -> u64 {
+        let mut records = self.elements.iter().zip(before);
+        let Some((write, record)) = records.find(|(element, _)| NoteKind::at(&element.name) == Some(NoteKind::State))
+        else {
+            return 0;
+        };
+        let concurrent = record.iter().filter(|sibling| !write.replaces.contains(&sibling.dot));
+        let last = concurrent.map(bytes).filter_map(decode_note).map(|state: StreamState| state.last_id).max();
+        self.added_ids().filter(|id| Some(*id) <= last).count() as u64
+    }
+}

@@ -1,0 +1,129 @@
+//! Streams: their [`entries`], [`reads`] that may wait, consumer [`groups`], [`pending`] entries, and [`info`]. This file takes the
+//! arguments that these share.
+
+pub(super) mod entries;
+pub(super) mod groups;
+pub(super) mod info;
+pub(super) mod pending;
+pub(super) mod reads;
+
+use std::borrow::Cow;
+
+use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, ElementList};
+use crate::redis::error::{CommandError, Result, error, shown};
+use crate::redis::reply::Reply;
+use crate::types::CollectionType::Stream;
+use crate::types::key_name::name_of;
+use crate::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
+
+const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
+const NO_SUCH_KEY: CommandError = error("no such key");
+/// About the memory of a pending entry, a consumer or a group in a reply, besides its name.
+const ROW_BYTES: usize = 256;
+
+fn id_part(text: &[u8]) -> Result<u64> {
+    str::from_utf8(text).ok().and_then(|text| text.trim_ascii_start().parse().ok()).ok_or(INVALID_ID)
+}
+
+fn id_with_default(text: &[u8], sequence: u64) -> Result<StreamId> {
+    Ok(match memchr::memchr(b'-', text) {
+        Some(dash) => StreamId { ms: id_part(&text[..dash])?, sequence: id_part(&text[dash + 1..])? },
+        None => StreamId { ms: id_part(text)?, sequence },
+    })
+}
+
+fn parse_id(text: &[u8]) -> Result<StreamId> {
+    id_with_default(text, 0)
+}
+
+/// Parses an id, `-` or `+`.
+fn parse_bound(text: &[u8], default_sequence: u64) -> Result<StreamId> {
+    match text {
+        b"-" => Ok(StreamId::ZERO),
+        b"+" => Ok(StreamId::MAX),
+        _ => id_with_default(text, default_sequence),
+    }
+}
+
+fn range_start(text: &[u8]) -> Result<StreamId> {
+    match text.strip_prefix(b"(") {
+        Some(excluded) => parse_id(excluded)?.successor().ok_or(error("invalid start ID for the interval")),
+        None => parse_bound(text, 0),
+    }
+}
+
+fn range_end(text: &[u8]) -> Result<StreamId> {
+    match text.strip_prefix(b"(") {
+        Some(excluded) => {
+            id_with_default(excluded, u64::MAX)?.predecessor().ok_or(error("invalid end ID for the interval"))
+        }
+        None => parse_bound(text, u64::MAX),
+    }
+}
+
+/// Takes all remaining arguments as ids. Fails before the first if any is invalid.
+fn take_ids<'a>(call: &mut Call<'a, '_>) -> Result<impl Iterator<Item = StreamId> + use<'a>> {
+    let ids = call.args.clone().map(parse_id);
+    ids.clone().try_for_each(|id| id.map(drop))?;
+    Ok(ids.flatten())
+}
+
+/// Takes a count. A negative one is 0.
+fn take_count(call: &mut Call) -> Result<usize> {
+    Ok(usize::try_from(call.integer()?).unwrap_or(0))
+}
+
+fn exists(call: &Call, key: &str) -> Result<bool> {
+    Ok(call.keys.collection(key, Stream)?.is_some())
+}
+
+fn entries_reply(call: &Call, entries: impl Iterator<Item = Result<Element, KeyspaceError>>) -> Result<Reply> {
+    Ok(Reply::Entries(ElementList::of(call.turn, Columns::NamesAndValues, entries)?.into()))
+}
+
+fn no_group(message: impl Into<Cow<'static, str>>) -> CommandError {
+    CommandError { code: "NOGROUP", message: message.into(), ..error("") }
+}
+
+/// Returns a group of a stream that is known to exist.
+fn group_of_stream(call: &Call, at: GroupName) -> Result<ConsumerGroup> {
+    let message = || format!("No such consumer group '{}' for key name '{}'", shown(at.name), shown(&name_of(at.key)));
+    call.keys.group(at)?.ok_or_else(|| no_group(message()))
+}
+
+/// Returns a group. `context` ends the error.
+fn group_of_key(call: &Call, at: GroupName, context: &str) -> Result<ConsumerGroup> {
+    let message =
+        || format!("No such key '{}' or consumer group '{}'{context}", shown(&name_of(at.key)), shown(at.name));
+    call.keys.group(at)?.ok_or_else(|| no_group(message()))
+}
+
+fn misused_subcommand(call: &Call, subcommand: &[u8]) -> CommandError {
+    let command = call.name.to_ascii_uppercase();
+    format!("unknown subcommand or wrong number of arguments for '{}'. Try {command} HELP.", shown(subcommand)).into()
+}
+
+/// Answers the subcommand `HELP`.
+fn help(call: &Call) -> Reply {
+    Reply::array(super::find(call.name.as_bytes()).map(|spec| Reply::Status(spec.usage)))
+}
+
+/// Returns how many records a command may change or skip before it goes on in another op. A transaction is one op.
+fn part_records(call: &Call) -> usize {
+    const RECORD_BYTES: usize = 512;
+    let limits = &call.server.options.limits;
+    if call.transaction.is_some() { usize::MAX } else { limits.part_bytes().div_ceil(RECORD_BYTES) }
+}
+
+/// The size of a reply that has a row for each of many things.
+#[derive(Default)]
+struct RowBudget(usize);
+
+impl RowBudget {
+    fn take(&mut self, call: &Call, name: &[u8]) -> Result<()> {
+        call.turn.check_reply(self.0)?;
+        self.0 += ROW_BYTES + name.len();
+        Ok(())
+    }
+}

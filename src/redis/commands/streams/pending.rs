@@ -1,0 +1,234 @@
+//! Acknowledging, listing and claiming pending entries.
+
+use std::collections::BTreeMap;
+
+use super::{RowBudget, group_of_key, parse_id, range_end, range_start, take_count, take_ids};
+use crate::redis::call::Call;
+use crate::redis::element_list::{Columns, ElementList};
+use crate::redis::error::{Result, SYNTAX, error, shown};
+use crate::redis::numbers::integer;
+use crate::redis::reply::Reply;
+use crate::types::{GroupName, PendingEntry, StreamId};
+
+/// As in Redis, `XAUTOCLAIM` looks at so many pending entries for each that it may claim.
+const ATTEMPTS_PER_CLAIM: usize = 10;
+const DEFAULT_CLAIMS: usize = 100;
+const MAX_CLAIMS: i64 = i64::MAX / 16;
+
+pub(super) fn idle_ms(call: &Call, since_ms: u64) -> i64 {
+    call.keys.now().0.saturating_sub(since_ms).cast_signed()
+}
+
+pub(in crate::redis::commands) fn xack(call: &mut Call) -> Result<Reply> {
+    let at = GroupName { key: &call.key()?, name: call.bytes()? };
+    let mut acknowledged = 0_usize;
+    if call.keys.group(at)?.is_some() {
+        for id in take_ids(call)? {
+            acknowledged += usize::from(call.keys.acknowledge(at, id)?);
+        }
+    }
+    Ok(acknowledged.into())
+}
+
+pub(in crate::redis::commands) fn xpending(call: &mut Call) -> Result<Reply> {
+    let at = GroupName { key: &call.key()?, name: call.bytes()? };
+    match call.args.len() {
+        0 => return summary(call, at),
+        3..=6 => {}
+        _ => return Err(SYNTAX),
+    }
+    let mut start = call.bytes()?;
+    let mut min_idle_ms = 0;
+    if start.eq_ignore_ascii_case(b"idle") {
+        min_idle_ms = call.integer()?;
+        start = call.bytes()?;
+    }
+    let end = call.bytes()?;
+    let count = take_count(call)?;
+    let ids = range_start(start)?..=range_end(end)?;
+    let consumer = call.args.next();
+    group_of_key(call, at, "")?;
+    let mut rows = Vec::new();
+    let mut budget = RowBudget::default();
+    let mut all = call.keys.pending_entries(at, consumer, ids)?;
+    while rows.len() < count
+        && let Some((id, PendingEntry { consumer, delivered_ms, deliveries, .. })) = all.next().transpose()?
+    {
+        let idle_ms = idle_ms(call, delivered_ms);
+        if idle_ms >= min_idle_ms {
+            budget.take(call, &consumer)?;
+            rows.push(Reply::Array(vec![
+                id.into(),
+                consumer[..].into(),
+                idle_ms.into(),
+                deliveries.cast_signed().into(),
+            ]));
+        }
+    }
+    Ok(Reply::Array(rows))
+}
+
+#[derive(Default)]
+pub(super) struct PendingCounts {
+    first: Option<StreamId>,
+    last: Option<StreamId>,
+    pub(super) by_consumer: BTreeMap<Vec<u8>, usize>,
+}
+
+impl PendingCounts {
+    /// Reads all pending entries of a group.
+    pub(super) fn of(call: &Call, at: GroupName) -> Result<Self> {
+        let mut counts = Self::default();
+        let mut budget = RowBudget::default();
+        for pending in call.keys.pending_entries(at, None, StreamId::ZERO..=StreamId::MAX)? {
+            let (id, pending) = pending?;
+            if !counts.by_consumer.contains_key(&*pending.consumer) {
+                budget.take(call, &pending.consumer)?;
+            }
+            counts.first.get_or_insert(id);
+            counts.last = Some(id);
+            *counts.by_consumer.entry(pending.consumer.into()).or_default() += 1;
+        }
+        Ok(counts)
+    }
+}
+
+fn summary(call: &Call, at: GroupName) -> Result<Reply> {
+    group_of_key(call, at, "")?;
+    let PendingCounts { first, last, by_consumer } = PendingCounts::of(call, at)?;
+    let total: usize = by_consumer.values().sum();
+    let rows = by_consumer.iter().map(|(name, count)| Reply::array([&name[..], count.to_string().as_bytes()]));
+    Ok(Reply::array([
+        total.into(),
+        first.into(),
+        last.into(),
+        if total == 0 { Reply::NullArray } else { Reply::array(rows) },
+    ]))
+}
+
+/// What `XCLAIM` or `XAUTOCLAIM` asks for, and what it has found so far.
+struct EntryClaim<'a> {
+    at: GroupName<'a>,
+    consumer: &'a [u8],
+    min_idle_ms: i64,
+    delivered_ms: u64,
+    deliveries: Option<u64>,
+    /// Whether it takes entries that are not pending.
+    is_forced: bool,
+    wants_only_ids: bool,
+    claimed: ElementList,
+    /// They were pending, but the stream no longer has them.
+    deleted: Vec<StreamId>,
+}
+
+fn take_number(call: &mut Call, what: &str) -> Result<i64> {
+    integer(call.bytes()?)
+        .ok_or_else(|| format!("Invalid {what} argument for {}", call.name.to_ascii_uppercase()).into())
+}
+
+impl<'a> EntryClaim<'a> {
+    /// Takes the consumer and the least idle time.
+    fn take<'c: 'a>(call: &mut Call<'c, '_>, at: GroupName<'a>) -> Result<Self> {
+        Ok(Self {
+            at,
+            consumer: call.bytes()?,
+            min_idle_ms: take_number(call, "min-idle-time")?,
+            delivered_ms: call.keys.now().0,
+            deliveries: None,
+            is_forced: false,
+            wants_only_ids: false,
+            claimed: ElementList::new(Columns::NamesAndValues),
+            deleted: Vec::new(),
+        })
+    }
+
+    fn claim(&mut self, call: &mut Call, id: StreamId) -> Result<()> {
+        let Some(content) = call.keys.entry(self.at.key, id)? else {
+            self.deleted.extend(call.keys.acknowledge(self.at, id)?.then_some(id));
+            return Ok(());
+        };
+        let earlier = match call.keys.pending_entry(self.at, id)? {
+            Some(pending) if idle_ms(call, pending.delivered_ms) >= self.min_idle_ms => pending.deliveries,
+            None if self.is_forced => 1,
+            _ => return Ok(()),
+        };
+        let deliveries = self.deliveries.unwrap_or(earlier.wrapping_add(u64::from(!self.wants_only_ids)));
+        call.keys.put_pending(self.at, id, &PendingEntry::new(self.consumer, self.delivered_ms, deliveries))?;
+        if self.claimed.len() == 0 {
+            call.keys.see_consumer(self.at, self.consumer)?;
+        }
+        self.claimed.push(call.turn, &id.to_bytes(), if self.wants_only_ids { &[] } else { &content })
+    }
+
+    fn into_reply(self) -> Reply {
+        if self.wants_only_ids {
+            Reply::array(self.claimed.names().map(StreamId::of_name))
+        } else {
+            Reply::Entries(self.claimed.into())
+        }
+    }
+}
+
+pub(in crate::redis::commands) fn xclaim(call: &mut Call) -> Result<Reply> {
+    let at = GroupName { key: &call.key()?, name: call.bytes()? };
+    group_of_key(call, at, "")?;
+    let mut claim = EntryClaim::take(call, at)?;
+    let ids = call.args.clone().map_while(|word| parse_id(word).ok());
+    for _ in ids.clone() {
+        call.args.next();
+    }
+    let now_ms = call.keys.now().0.cast_signed();
+    let mut delivered_ms = now_ms;
+    let mut last_id = StreamId::ZERO;
+    while let Some(option) = call.args.next() {
+        match (&*shown(option).to_ascii_lowercase(), call.args.len()) {
+            ("force", _) => claim.is_forced = true,
+            ("justid", _) => claim.wants_only_ids = true,
+            ("idle", 1..) => delivered_ms = now_ms.saturating_sub(take_number(call, "IDLE option")?),
+            ("time", 1..) => delivered_ms = take_number(call, "TIME option")?,
+            ("retrycount", 1..) => claim.deliveries = take_number(call, "RETRYCOUNT option")?.try_into().ok(),
+            ("lastid", 1..) => last_id = parse_id(call.bytes()?)?,
+            _ => return Err(format!("Unrecognized XCLAIM option '{}'", shown(option)).into()),
+        }
+    }
+    if (0..now_ms).contains(&delivered_ms) {
+        claim.delivered_ms = delivered_ms.cast_unsigned();
+    }
+    call.keys.advance_group(at, last_id)?;
+    for id in ids {
+        claim.claim(call, id)?;
+    }
+    Ok(claim.into_reply())
+}
+
+pub(in crate::redis::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
+    let at = GroupName { key: &call.key()?, name: call.bytes()? };
+    let mut claim = EntryClaim::take(call, at)?;
+    let start = range_start(call.bytes()?)?;
+    let mut count = DEFAULT_CLAIMS;
+    while let Some(option) = call.option() {
+        match &*option {
+            "count" => match integer(call.bytes()?) {
+                Some(wanted @ 1..=MAX_CLAIMS) => count = wanted as usize,
+                _ => return Err(error("COUNT must be > 0")),
+            },
+            "justid" => claim.wants_only_ids = true,
+            _ => return Err(SYNTAX),
+        }
+    }
+    group_of_key(call, at, "")?;
+    // The cursor leads the client to the rest.
+    let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::part_records(call));
+    let pending = call.keys.pending_entries(at, None, start..=StreamId::MAX)?.take(attempts + 1);
+    let mut ids = pending.map(|pending| Ok(pending?.0)).collect::<Result<Vec<_>>>()?.into_iter();
+    for id in ids.by_ref().take(attempts) {
+        claim.claim(call, id)?;
+        if claim.claimed.len() + claim.deleted.len() == count
+            || claim.claimed.max_encoded_bytes() > call.server.options.limits.part_bytes()
+        {
+            break;
+        }
+    }
+    let deleted = Reply::array(claim.deleted.iter().copied());
+    Ok(Reply::array([ids.next().unwrap_or_default().into(), claim.into_reply(), deleted]))
+}

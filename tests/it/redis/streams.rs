@@ -1,0 +1,114 @@
+//! Streams at one node. The comparison with Redis has their replies.
+
+mod cluster;
+
+use serde_json::{Value, json};
+
+use super::RedisNode;
+use super::access::{client_with, node_with};
+use super::blocking::{until_blocked, waiters};
+use super::client::{Client, assert_error};
+use crate::support::tokens::issue;
+
+/// With it, a command for a group changes or skips 205 records in one op.
+const SMALL_PARTS: (&str, &str) = ("CAUSEWAY_MAX_RESULT_BYTES", "1MiB");
+
+/// Returns the first value of each entry in the reply to a read.
+fn values(reply: &Value) -> Vec<String> {
+    let entries = reply.as_array().into_iter().flatten().flat_map(|stream| stream[1].as_array().unwrap());
+    entries.map(|entry| entry[1][1].as_str().unwrap().to_owned()).collect()
+}
+
+/// Returns the new entries that the group `g` of the stream `s` delivers.
+fn deliver(client: &mut Client) -> Vec<String> {
+    values(&client.call("XREADGROUP GROUP g c STREAMS s >"))
+}
+
+fn add_many(client: &mut Client, count: usize) {
+    client.call(&vec!["XADD s * f many"; count].join("; "));
+}
+
+#[tokio::test]
+async fn entry_reaches_all_readers_and_the_first_consumer_of_each_group() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    client.call("XADD s * f old; XGROUP CREATE s g $; XGROUP CREATE s h $");
+    let commands = [
+        "XREADGROUP GROUP g gone BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g first BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g second BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP h other BLOCK 0 NOACK STREAMS s >",
+        "XREAD BLOCK 0 STREAMS s $",
+        "XREAD BLOCK 0 STREAMS missing s $ $",
+    ];
+    let [gone, first, mut second, others @ ..] = waiters(node.port, commands).await;
+    drop(gone);
+    until_blocked(&mut client, 5).await;
+    client.call("XADD s * f a");
+    for mut served in others.into_iter().chain([first]) {
+        assert_eq!(values(&served.reply()), ["a"]);
+    }
+    client.call("XADD s * f b");
+    assert_eq!(values(&second.reply()), ["b"]);
+    assert_eq!(client.call("XPENDING s g")[3], json!([["first", "1"], ["second", "1"]]));
+    client.expect("XREAD BLOCK 1 STREAMS s $; XREADGROUP GROUP g c BLOCK 1 STREAMS s >", json!(["*-1", "*-1"]));
+}
+
+#[tokio::test]
+async fn consumers_stop_waiting_without_their_group_and_readers_go_on() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    for (removal, error) in [("XGROUP DESTROY s g", "NOGROUP"), ("DEL s", "UNBLOCKED"), ("SET s text", "UNBLOCKED")] {
+        client.call("DEL s; XGROUP CREATE s g $ MKSTREAM");
+        let consume = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
+        let [mut reader, consumers @ ..] = waiters(node.port, ["XREAD BLOCK 0 STREAMS s $", consume, consume]).await;
+        client.call(removal);
+        for mut consumer in consumers {
+            assert_error(&consumer.reply(), error);
+        }
+        client.call("DEL s; XADD s * f new");
+        assert_eq!(values(&reader.reply()), ["new"]);
+    }
+}
+
+#[tokio::test]
+async fn many_pending_entries_come_and_go_in_parts() {
+    let node = RedisNode::start(&[SMALL_PARTS]).await;
+    let mut client = node.client();
+    for count in [204, 205, 206, 6_000] {
+        client.call("DEL s; XGROUP CREATE s g 0 MKSTREAM");
+        add_many(&mut client, count);
+        for (removal, reply) in [("XGROUP DELCONSUMER s g c", count), ("XGROUP DESTROY s g", 1)] {
+            client.call("XGROUP SETID s g 0");
+            assert_eq!((0..count.div_ceil(205)).map(|_| deliver(&mut client).len()).sum::<usize>(), count);
+            assert_eq!(client.call("XINFO GROUPS s")[0][5], count);
+            assert_eq!(client.call(removal), reply);
+        }
+        client.expect("XINFO GROUPS s; XLEN s", json!([[], count]));
+    }
+}
+
+#[tokio::test]
+async fn entry_has_the_limit_of_a_value() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100")]).await;
+    let mut client = node.client();
+    let add = format!("XADD s * f {0} g {0}", "v".repeat(49));
+    client.expect_error(&format!("{add}v"), "CAUSEWAY_MAX_VALUE_BYTES");
+    assert_eq!(client.call(&format!("{add}; RENAME s t; XLEN t")), 1);
+}
+
+#[tokio::test]
+async fn token_covers_the_keys_of_all_stream_commands() {
+    let token = issue(&["app", "--scope", "read,write", "--prefix", "app:"]);
+    let (node, _file) = node_with(&[&token]).await;
+    let mut client = client_with(&node, &token);
+    for command in [
+        "XGROUP CREATE # g 0 MKSTREAM",
+        "XINFO GROUPS #",
+        "XREAD STREAMS app:s # 0 0",
+        "XREADGROUP GROUP g c STREAMS # >",
+    ] {
+        client.expect_error(&command.replace('#', "other"), "NOPERM");
+        client.call(&command.replace('#', "app:s"));
+    }
+}

@@ -1,0 +1,98 @@
+//! Streams at three nodes.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{SMALL_PARTS, add_many, deliver, values};
+use crate::operations::commands::ask;
+use crate::redis::blocking::waiters;
+use crate::redis::client::{Client, assert_error};
+use crate::redis::forwarding::OrderedNodes;
+use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
+
+fn lag(client: &mut Client) -> u64 {
+    client.call("XINFO GROUPS s")[0][11].as_u64().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_of_both_sides_of_a_partition_reach_a_group_once() {
+    let (cluster, ports) = cluster(&[SMALL_PARTS]).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    here.call("XGROUP CREATE s g $ MKSTREAM");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    for late in ["a", "b"] {
+        until_newer(&mut there, &mut here).await;
+        there.call(&format!("XADD s * f {late}"));
+        until_newer(&mut here, &mut there).await;
+        // More than one op skips.
+        for _ in 0..3 {
+            add_many(&mut here, 200);
+            assert_eq!(deliver(&mut here).len(), 200);
+        }
+    }
+    let [mut waiting] = waiters(ports[0], ["XREADGROUP GROUP g c BLOCK 0 COUNT 1 STREAMS s >"]).await;
+    expect_everywhere(&cluster, ports, "XLEN s", json!([1_202])).await;
+    assert_eq!(values(&waiting.reply()), ["a"]);
+    assert_eq!(lag(&mut here), 1);
+    assert_eq!(deliver(&mut here), ["b"]);
+    expect_everywhere(&cluster, ports, "XREADGROUP GROUP g c STREAMS s >", json!(["*-1"])).await;
+    assert_eq!(lag(&mut there), 0);
+    cluster.api(0).until_metric("causeway_late_stream_entries_total", |late| late == 2.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
+    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    cluster.cut_off(2);
+    there.call("XADD s 1 f late");
+    add_many(&mut here, 2_000);
+    here.call("XGROUP CREATE s g $; XADD s MAXLEN 1 * f pending");
+    assert_eq!(deliver(&mut here), ["pending"]);
+    heal_by_state_transfer(&cluster, ports).await;
+    cluster.until_converged().await;
+    let full = here.pipeline("XINFO STREAM s FULL");
+    cluster.nodes[1].crash();
+    cluster.restart(1).await;
+    expect_everywhere(&cluster, ports, "XINFO STREAM s FULL", json!(full)).await;
+
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    ask(cluster.launches[2].port, &["backup", backup.to_str().unwrap()]).printed();
+    let restored = RedisNode::restored_from(&backup).await;
+    for mut client in [there, restored.client()] {
+        client.expect("XINFO STREAM s FULL", json!(full));
+        assert_eq!(deliver(&mut client), ["late"]);
+        assert_eq!(values(&client.call("XREADGROUP GROUP g c STREAMS s 0")), ["late", "pending"]);
+    }
+}
+
+#[tokio::test]
+async fn ordered_database_gives_each_entry_to_one_consumer_of_any_node() {
+    const CONSUME: &str = "XREADGROUP GROUP g c BLOCK 0 COUNT 1 STREAMS s >";
+    let nodes = OrderedNodes::start(&[("CAUSEWAY_REDIS_ORDERED", "0")]).await;
+    let mut producer = nodes.follower();
+    producer.call("XGROUP CREATE s g $ MKSTREAM");
+    let mut readers = Vec::new();
+    let mut consumers = Vec::new();
+    for port in nodes.ports {
+        let [reader, others @ ..] = waiters(port, ["XREAD BLOCK 0 STREAMS s $", CONSUME, CONSUME, CONSUME]).await;
+        readers.push(reader);
+        consumers.extend(others);
+    }
+    for numbers in [0..1, 1..6, 6..9] {
+        producer.call(&Vec::from_iter(numbers.map(|number| format!("XADD s * f {number}"))).join("; "));
+    }
+    assert!(readers.iter_mut().all(|reader| values(&reader.reply())[0] == "0"));
+    assert_eq!(BTreeSet::from_iter(consumers.iter_mut().flat_map(|consumer| values(&consumer.reply()))).len(), 9);
+
+    let mut waiting = Vec::new();
+    for port in nodes.ports {
+        waiting.extend(waiters(port, [CONSUME; 2]).await);
+    }
+    producer.call("XGROUP DESTROY s g");
+    waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), "NOGROUP"));
+}
