@@ -71,9 +71,9 @@ const STREAM_FORMS: &str = "
     xadd @ [nomkstream|maxlen+I|maxlen+~+I|minid+=+%|limit+I] ! f V, xrange|xrevrange @ ^ ^ [count+I],
     xtrim @ maxlen+I|maxlen+=+7|maxlen+~+I|minid+%|minid+~+%|limit+I|maxlen+~+0+limit+I|minid+%+limit+I,
     xsetid @ % [entriesadded+9|entriesadded+0|entriesadded+-1|maxdeletedid+%], xack @ & % [%],
-    xread [count+I|count+1|count+2|noack] streams @+%|@+@+%+%|@+$|@+>, xreadgroup group & ? count 1|2 streams @ >,
-    xreadgroup group & ? [count+I|noack] streams @+>|@+@+>+>, xreadgroup group & ? streams @ >,
-    xreadgroup group & ? [count+I] streams @+0|@+%|@+@+0+>|@+$, xpending @ &, xpending @ & ^ ^ I|9 [?],
+    xread [count+I|count+1|count+2|noack] streams @+%|x+w+%+%|@+$|@+>, xreadgroup group & ? count 1|2 streams @ >,
+    xreadgroup group & ? [count+I|noack] streams @+>|x+w+>+>, xreadgroup group & ? streams @ >,
+    xreadgroup group & ? [count+I] streams @+0|@+%|x+w+0+>|@+$, xpending @ &, xpending @ & ^ ^ I|9 [?],
     xpending @ & idle 0|1000000|x ^ ^ 9, xautoclaim @ & ? 0|0|1000000|x ^ [count+I|justid],
     xclaim @ & ? 0|0|0|1000000|x % [%] [force|justid|idle+2500000|idle+x|time+-5|retrycount+3|retrycount+-1|lastid+%]";
 
@@ -230,7 +230,7 @@ impl Generator {
                 // In Redis, one star matches the empty key, but several stars don't.
                 return if pattern.bytes().all(|byte| byte == b'*') { "*".to_owned() } else { pattern };
             }
-            "h" | "w" | "float" | "urn" | "bits" | "numbers" | "names" | "default" => word,
+            "h" | "w" | "x" | "float" | "urn" | "bits" | "numbers" | "names" | "default" => word,
             _ if self.random.percent(30) => return word.to_uppercase(),
             _ => word,
         };

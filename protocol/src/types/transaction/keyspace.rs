@@ -37,7 +37,7 @@ pub struct Keyspace<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
-    pub(in crate::types) op: OpSettings,
+    pub(crate) op: OpSettings,
     /// How many positions in lists and lanes in streams the commands have taken.
     pub(super) positions: u32,
     meter: Meter<'a>,
