@@ -25,7 +25,11 @@ type KnownVersions = BTreeMap<String, u32>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} need the new release on every node, but {} at {address} was last seen with an older one: upgrade it, or remove it",
-    if *needed > MinProtocol::V3 { "sets and messages" } else { "binary values, expiry and counters" },
+    match needed {
+        MinProtocol::V1 | MinProtocol::V3 => "binary values, expiry and counters",
+        MinProtocol::V4 => "sets and messages",
+        MinProtocol::V5 => "streams and HyperLogLogs",
+    },
     node.map_or("the node".to_owned(), |node| format!("node {node}")),
 )]
 pub struct OlderPeer {

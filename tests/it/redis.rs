@@ -21,6 +21,7 @@ mod floods;
 mod forwarding;
 mod generator;
 mod http;
+mod hyperloglogs;
 mod info;
 mod inspection;
 mod key_names;

@@ -89,6 +89,7 @@ step_simulation() {
   timeout --verbose 1200 "$target/debug/simulate" run 5000 --extended
   timeout --verbose 1200 "$target/debug/simulate" run 1500 --first 5000 --messages
   timeout --verbose 1200 "$target/debug/simulate" run 15000 --types
+  timeout --verbose 1200 "$target/debug/simulate" run 2000 --hyperloglogs
   timeout --verbose 1200 "$target/debug/simulate" run 5000 --ordered
 }
 

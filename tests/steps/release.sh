@@ -207,6 +207,7 @@ step_long() {
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --types
+  timeout --verbose 3600 "$target/debug/simulate" run 500000 --hyperloglogs
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --ordered
 }
 

@@ -3,6 +3,7 @@
 //! Inputs are payloads without a frame. The targets add the version and the checksum, because no fuzzer finds a correct
 //! checksum. The unit tests of `causeway_protocol::format` check that wrong frames are refused.
 
+mod hyperloglog;
 mod replica;
 
 use causeway_protocol::causality::{Incarnation, NodeId, Origin};
@@ -11,6 +12,7 @@ use causeway_protocol::format::{
     siblings, state_transfer,
 };
 
+pub use hyperloglog::hyperloglog;
 pub use replica::replica;
 
 /// A function that processes one input.
@@ -24,6 +26,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("stored", stored),
     ("backup", backup_file),
     ("replica", replica),
+    ("hyperloglog", hyperloglog),
 ];
 
 /// The current version of all formats.

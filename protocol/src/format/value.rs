@@ -23,7 +23,7 @@ const OLD_MAP: u8 = 2;
 const PART: u8 = 3;
 /// The byte is the type of the collection.
 const HEAD: u8 = 4;
-/// The byte is the type of the collection; a counter has none.
+/// The byte is the type of the collection; a counter has none, and a string has 0.
 const RENEWAL: u8 = 5;
 const MEMBER: u8 = 6;
 const TOMBSTONE: u8 = 7;
@@ -54,7 +54,8 @@ impl<C> Encode<C> for Value {
             },
             Self::Head(kind) => (HEAD, &[*kind as u8]),
             Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
-            Self::Renewal(_) => (RENEWAL, &[]),
+            Self::Renewal(DataType::String) => (RENEWAL, &[0]),
+            Self::Renewal(DataType::Counter) => (RENEWAL, &[]),
             Self::Member => (MEMBER, &[]),
             Self::Score(score) => (SCORE, &score.to_bytes()),
             Self::Tombstone => (TOMBSTONE, &[]),
@@ -81,6 +82,7 @@ impl<'b, C> Decode<'b, C> for Value {
             (PART, bytes) => Ok(Self::Part(decode_whole_part(bytes)?.into())),
             (DECIMAL_PART, bytes) => Ok(Self::Part(decode_decimal_part(bytes)?.into())),
             (HEAD, [kind]) => collection_type(*kind).map(Self::Head),
+            (RENEWAL, [0]) => Ok(Self::Renewal(DataType::String)),
             (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Self::Renewal(DataType::Collection(kind))),
             (RENEWAL, []) => Ok(Self::Renewal(DataType::Counter)),
             (MEMBER, []) => Ok(Self::Member),
@@ -190,6 +192,8 @@ struct MetaDto<'a> {
     over: Option<u64>,
     #[n(6)]
     ordinal: Option<u64>,
+    #[n(7)]
+    is_hyperloglog: Option<bool>,
 }
 
 impl<C> Encode<C> for Meta {
@@ -203,6 +207,7 @@ impl<C> Encode<C> for Meta {
             is_apart: self.is_apart.then_some(true),
             over: Some(self.over.0).filter(|over| *over > 0),
             ordinal: Some(self.ordinal).filter(|ordinal| *ordinal > 0),
+            is_hyperloglog: self.is_hyperloglog.then_some(true),
         };
         dto.encode(to, context)
     }
@@ -210,7 +215,8 @@ impl<C> Encode<C> for Meta {
 
 impl<'b, C> Decode<'b, C> for Meta {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let MetaDto { since, written, resets, name, is_apart, over, ordinal } = from.decode_with(context)?;
+        let MetaDto { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } =
+            from.decode_with(context)?;
         let reset = |(part, run, total, at): (Dot, u64, Number, u64)| Reset { part, run, total, at: WallMs(at) };
         Ok(Self {
             since: WallMs(since),
@@ -220,6 +226,7 @@ impl<'b, C> Decode<'b, C> for Meta {
             is_apart: is_apart.unwrap_or(false),
             over: Hlc(over.unwrap_or(0)),
             ordinal: ordinal.unwrap_or(0),
+            is_hyperloglog: is_hyperloglog.unwrap_or(false),
         })
     }
 }

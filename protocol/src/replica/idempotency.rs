@@ -221,10 +221,13 @@ pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
 /// Ops store the result, so it must stay the same in later releases.
 fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
-        // Only transactions and the node itself make the last four, and they have no idempotency keys.
-        Change::Delete | Change::Restart(..) | Change::Elements(..) | Change::RemoveExpired(_) | Change::Caused(..) => {
-            (0, 0, None)
-        }
+        // Only transactions and the node itself make all but the first, and they have no idempotency keys.
+        Change::Delete
+        | Change::Restart(..)
+        | Change::HyperLogLog(_)
+        | Change::Elements(..)
+        | Change::RemoveExpired(_)
+        | Change::Caused(..) => (0, 0, None),
         Change::Set(_, ExpiryChange::Set(ttl)) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
         Change::Add(add) => (3, add.amount.truncated() as i64, add.ttl),

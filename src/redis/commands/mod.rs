@@ -11,6 +11,7 @@ mod counters;
 mod elements;
 mod expiry;
 mod hashes;
+mod hyperloglogs;
 mod info;
 mod inspection;
 mod key_positions;
@@ -84,6 +85,7 @@ enum Group {
     Strings,
     Counters,
     Bits,
+    HyperLogLogs,
     Keys,
     Expiry,
     Hashes,
@@ -244,7 +246,7 @@ impl CommandSpec {
     /// Returns how many of the command's lookups count as hits or misses. A command for one key may look it up again.
     pub(super) fn counted_lookups(&self) -> u64 {
         match (self.group, self.access) {
-            (Group::Strings | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
+            (Group::Strings | Group::HyperLogLogs | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
             (Group::Transactions | Group::Scripts, _) => 0,
             (_, Access::Read) | (Group::Strings, Access::Update) => 1,
             _ => 0,

@@ -92,6 +92,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Strings | Group::Counters => "string",
         Group::Keys | Group::Expiry | Group::Scans => "generic",
         Group::Bits => "bitmap",
+        Group::HyperLogLogs => "hyperloglog",
         Group::Hashes => "hash",
         Group::Sets => "set",
         Group::SortedSets => "sorted-set",

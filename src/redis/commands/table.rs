@@ -9,14 +9,16 @@ use super::Flag::{
     Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
     WaitsForPeers, WaitsForPrimary,
 };
-use super::Group::{Bits, Connection, Counters, Expiry, Keys, Messages, Scans, Scripts, Server, Strings, Transactions};
+use super::Group::{
+    Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, Messages, Scans, Scripts, Server, Strings, Transactions,
+};
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
     AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey, Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, bitfields, bits, client, command, config, counters, expiry, info, inspection, keys, pubsub,
-    replication, scans, scripting, sentinel, server, session, slowlog, sorting, strings, transactions,
+    CommandSpec, bitfields, bits, client, command, config, counters, expiry, hyperloglogs, info, inspection, keys,
+    pubsub, replication, scans, scripting, sentinel, server, session, slowlog, sorting, strings, transactions,
 };
 use crate::types::KeyCause;
 
@@ -74,6 +76,13 @@ const OF_KEYS: &[CommandSpec] = &[
             "Reads and writes whole numbers in a string").causing(KeyCause::SetBit),
     command(Bits, "bitfield_ro", -2, Read, OneKey, |call| bitfields::bitfield(call, true))
         .help("key [GET type offset ...]", "Reads whole numbers in a string"),
+
+    command(HyperLogLogs, "pfadd", -2, Write, OneKey, hyperloglogs::pfadd)
+        .help("key [element ...]", "Adds elements to a HyperLogLog"),
+    command(HyperLogLogs, "pfcount", -2, Read, AllKeys, hyperloglogs::pfcount)
+        .help("key [key ...]", "Estimates the number of distinct elements"),
+    command(HyperLogLogs, "pfmerge", -2, Update, AllKeys, hyperloglogs::pfmerge)
+        .help("newkey [key ...]", "Adds the elements of other HyperLogLogs"),
 
     command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
     command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),

@@ -13,6 +13,7 @@ pub mod data_types;
 mod ghosts;
 mod hash;
 pub mod history;
+pub mod hyperloglogs;
 mod model;
 mod nodes;
 mod order;

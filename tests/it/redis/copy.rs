@@ -2,6 +2,7 @@
 
 mod clusters;
 mod dumps;
+mod hyperloglogs;
 mod logins;
 mod sources;
 

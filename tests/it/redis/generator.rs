@@ -65,6 +65,12 @@ const BIT_AND_SORT_FORMS: &str = "
     sort|sort_ro L|G|Z alpha [desc|limit+I+I|get+#|get+*|get+H|store+L], sort G by nothing store L [desc|limit+I+I],
     sort names by nothing [desc|limit+I+I|get+H|store+L]";
 
+/// HyperLogLogs have keys of their own, whose header no command reads: only Redis caches a count there.
+const HYPERLOGLOG_FORMS: &str = "
+    pfadd 2.1|2.2|2.3 [E|Q], pfadd 2.1|2.2 E|Q [Q], pfcount 2.1|2.2|2.3 [2.1|2.2|2.3|K], pfcount 2.1|2.2|2.3|K|G,
+    pfmerge 2.1|2.2|2.3 [2.1|2.2|2.3|K], getrange 2.1|2.2|2.3 16 -1, del|type|ttl|persist|strlen 2.1|2.2|2.3,
+    expire 2.1|2.2 S, rename|copy 2.1|2.2 2.2|2.3, set|sadd 2.3 V";
+
 /// Streams. `@` is a stream, `!` a new id, `%` a recent id, `^` a bound, `&` a group, and `?` a consumer. No id comes from a clock.
 const STREAM_FORMS: &str = "
     xadd @ ! f V, xadd @ ! f V [a+V], xadd @ ! f V, xadd @ ! f V, xadd @ ! f V, xadd @ % f V, xlen @, xdel @ % [%],
@@ -120,6 +126,7 @@ impl Generator {
                 6..50 => FORMS,
                 // With a word less, `SORT` could have no promised order.
                 50..60 => return self.one_of(BIT_AND_SORT_FORMS),
+                60..65 => return self.one_of(HYPERLOGLOG_FORMS),
                 85.. => return self.stream_command(),
                 _ => ORDERED_FORMS,
             };

@@ -15,7 +15,7 @@ pub(crate) mod libraries;
 pub(crate) mod redis;
 #[allow(unreachable_pub)]
 #[path = "../../../fuzz/src/targets/mod.rs"]
-mod targets;
+pub(crate) mod targets;
 
 /// The size limit of the whole corpus, because every clone contains it.
 const MAX_CORPUS_BYTES: usize = 32 * 1024;

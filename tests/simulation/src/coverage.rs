@@ -249,6 +249,7 @@ impl Coverage {
             Suite::Extended => &[EXPECTED, EXTENDED],
             Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
             Suite::Types => &[TYPES],
+            Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
             Suite::Ordered => &[ORDERED],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

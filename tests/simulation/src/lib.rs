@@ -32,6 +32,7 @@ pub mod world;
 use std::any::Any;
 
 use causeway_checker::{Report, Violation, check, values};
+use data_types::hyperloglogs;
 
 /// Microseconds of simulated time.
 pub type Micros = u64;
@@ -43,6 +44,7 @@ pub enum Suite {
     Extended,
     Messages,
     Types,
+    HyperLogLogs,
     Ordered,
 }
 
@@ -53,6 +55,7 @@ impl Suite {
             Self::Plain => schedule::generate(seed).steps.len(),
             Self::Extended => schedule::generate_extended(seed).steps.len(),
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
+            Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Ordered => ordered::plan::generate(seed).steps.len(),
         }
@@ -65,6 +68,7 @@ impl Suite {
             Self::Extended => schedule::generate_extended(seed),
             Self::Messages => schedule::generate_with_messages(seed),
             Self::Ordered => return ordered::play(&ordered::plan::generate(seed), only, traced),
+            Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

@@ -25,6 +25,9 @@ struct Arguments {
     /// Play schedules with ordered databases, and hold their replies against one Redis.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages"])]
     ordered: bool,
+    /// Play short schedules with HyperLogLogs, and judge what each node shows.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "ordered"])]
+    hyperloglogs: bool,
 }
 
 #[derive(Subcommand)]
@@ -58,12 +61,13 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, ordered } = Arguments::parse();
+    let Arguments { command, extended, types, messages, ordered, hyperloglogs } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
         _ if ordered => Suite::Ordered,
+        _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,
     };
     match command {
@@ -197,6 +201,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
         Suite::Extended => " --extended",
         Suite::Messages => " --messages",
         Suite::Types => " --types",
+        Suite::HyperLogLogs => " --hyperloglogs",
         Suite::Ordered => " --ordered",
     };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));

@@ -4,11 +4,19 @@ use super::examples::dot;
 use crate::causality::{Hlc, WallMs};
 use crate::format::role::{ClientAddress, OrderReport, OrderedSettings, RoleReport, Tenure};
 use crate::replica::Op;
-use crate::types::{Entry, KeyCause, Meta, Sibling, Siblings};
+use crate::types::{DataType, Entry, HyperLogLog, KeyCause, Meta, Sibling, Siblings, Value};
 
 pub(super) fn field_with_ordinal() -> Siblings {
     let meta = Meta { since: WallMs(1_000), written: WallMs(2_000), ordinal: 3, ..Meta::default() };
     Sibling { meta: Some(meta.into()), ..Sibling::new(dot(4, 5, 7), Hlc(99), 1, "v".into()) }.into()
+}
+
+pub(super) fn renewed_hyperloglog() -> Siblings {
+    let meta = Meta { since: WallMs(1_000), written: WallMs(2_000), is_hyperloglog: true, ..Meta::default() }.shared();
+    let sibling =
+        |counter, value| Sibling { meta: meta.clone(), ..Sibling::new(dot(4, 5, counter), Hlc(99), 1, value) };
+    let string = Value::from_bytes(HyperLogLog::default().as_bytes());
+    Siblings::new(vec![sibling(7, string), sibling(8, Value::Renewal(DataType::String))])
 }
 
 /// Each key is the name of its cause.

@@ -72,6 +72,7 @@ golden!(
 );
 golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), op::encode, op::decode);
 golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
+golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings::encode, siblings::decode);
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);

@@ -84,12 +84,21 @@ fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
         total,
         at: WallMs(at),
     });
-    let meta = (any::<([u64; 3], bool, Option<u64>)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
+    let meta = (any::<([u64; 3], [bool; 2], Option<u64>)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
     option::weighted(
         0.1,
-        meta.prop_map(|(([since, written, over], is_apart, ordinal), resets, name)| {
+        meta.prop_map(|(([since, written, over], [is_apart, is_hyperloglog], ordinal), resets, name)| {
             let (since, written, name, over) = (WallMs(since), WallMs(written), name.map(Into::into), Hlc(over));
-            Arc::new(Meta { since, written, resets, name, is_apart, over, ordinal: ordinal.unwrap_or(0) })
+            Arc::new(Meta {
+                since,
+                written,
+                resets,
+                name,
+                is_apart,
+                over,
+                ordinal: ordinal.unwrap_or(0),
+                is_hyperloglog,
+            })
         }),
     )
 }

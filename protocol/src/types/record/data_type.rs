@@ -67,6 +67,6 @@ pub enum MinProtocol {
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,
-    /// Streams; bulk removals; parts of float increments, and their resets.
+    /// Streams; HyperLogLogs; bulk removals; parts of float increments, and their resets.
     V5 = 5,
 }

@@ -4,7 +4,7 @@
 /// entry does not depend on it. Ops store these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
-    /// A `SET` of the present bytes, which has become a touch.
+    /// A `SET` of the present bytes, which has become a touch; or of a HyperLogLog.
     Set = 0,
     /// A removal of the last elements, as opposed to a delete of their key.
     LastRemoval = 1,
@@ -29,6 +29,8 @@ pub enum KeyCause {
     Flush = 20,
     SetBit = 21,
     SortStore = 22,
+    /// A `PFMERGE`, or a `PFADD` that has changed its key.
+    PfAdd = 23,
     XSetId = 24,
     XGroupSetId = 25,
 }
@@ -40,7 +42,7 @@ impl KeyCause {
         let all = [
             Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
             ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
-            Rename, Move, Copy, Flush, SetBit, SortStore, XSetId, XGroupSetId,
+            Rename, Move, Copy, Flush, SetBit, SortStore, PfAdd, XSetId, XGroupSetId,
         ];
         all.into_iter().find(|cause| *cause as u8 == number)
     }

@@ -23,6 +23,8 @@ pub struct Meta {
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that were
     /// added before protocol 5 have 0.
     pub ordinal: u64,
+    /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
+    pub is_hyperloglog: bool,
 }
 
 pub(super) static NO_META: Meta = Meta {
@@ -33,6 +35,7 @@ pub(super) static NO_META: Meta = Meta {
     is_apart: false,
     over: Hlc(0),
     ordinal: 0,
+    is_hyperloglog: false,
 };
 
 impl Meta {
@@ -42,8 +45,8 @@ impl Meta {
     }
 
     pub(super) fn min_protocol(&self) -> MinProtocol {
-        let of_ordinal = if self.ordinal > 0 { MinProtocol::V5 } else { MinProtocol::V4 };
-        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(of_ordinal, MinProtocol::max)
+        let of_fields = if self.ordinal > 0 || self.is_hyperloglog { MinProtocol::V5 } else { MinProtocol::V4 };
+        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(of_fields, MinProtocol::max)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -51,7 +54,7 @@ impl Meta {
     }
 
     pub(crate) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
-        let Self { since, written, resets, name, is_apart, over, ordinal } = self;
+        let Self { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } = self;
         field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
         field(name.as_deref().unwrap_or_default());
         for Reset { part, run, total, at } in resets {
@@ -59,6 +62,9 @@ impl Meta {
         }
         if *ordinal > 0 {
             field(&ordinal.to_be_bytes());
+        }
+        if *is_hyperloglog {
+            field(b"hyperloglog");
         }
     }
 }

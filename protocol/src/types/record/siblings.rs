@@ -47,6 +47,11 @@ impl Sibling {
         self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
     }
 
+    /// Whether the sibling is a string that is never united with others.
+    pub(crate) fn is_plain_string(&self) -> bool {
+        self.value.is_string() && !self.meta().is_hyperloglog
+    }
+
     pub(crate) fn drop_name(&mut self) {
         if self.meta().name.is_some() {
             self.meta = Meta { name: None, ..self.meta().clone() }.shared();

@@ -18,7 +18,7 @@ pub enum Value {
     Part(Arc<Part>),
     /// Stands for a collection in the record of its key.
     Head(CollectionType),
-    /// Gives a counter or a collection another expiry.
+    /// Gives a counter, a collection or a HyperLogLog (a string) another expiry.
     Renewal(DataType),
     /// A member of a set.
     Member,

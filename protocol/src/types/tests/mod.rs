@@ -5,6 +5,7 @@
 mod collisions;
 mod events;
 mod garbage;
+mod hyperloglogs;
 mod legacy;
 mod node;
 mod records;

@@ -35,9 +35,14 @@ impl Keyspace<'_> {
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {
         let of_commands = draft.source.cause;
         let is_set = matches!(draft.edit, Edit::Set);
+        let of_hyperloglog = match draft.edit {
+            Edit::HyperLogLog { has_changed, .. } => has_changed.then_some(KeyCause::PfAdd),
+            _ => Some(KeyCause::Set),
+        };
         let change = self.change(key, draft)?;
         let of_effect = match &change {
             Change::Touch(_) if is_set => Some(KeyCause::Set),
+            Change::HyperLogLog(_) => of_hyperloglog,
             Change::Elements(changes, None) if changes.continued.is_some() => Some(KeyCause::LastRemoval),
             _ => None,
         };

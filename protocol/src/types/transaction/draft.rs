@@ -62,6 +62,12 @@ pub(super) enum Edit {
     Restart(Restart),
     /// A write of a string, which may turn out to be a renewal.
     Set,
+    /// The last write was a `PFADD` or a `PFMERGE`.
+    HyperLogLog {
+        /// Whether all writes were.
+        is_continued: bool,
+        has_changed: bool,
+    },
     /// Any other write of a string, or a delete.
     Write,
     Elements(Box<CollectionDraft>),

@@ -14,7 +14,7 @@ use super::meter::{Meter, OpSize, Supervisor};
 use super::ranks::LastCounts;
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
-use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl, Value};
+use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl};
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
@@ -341,7 +341,9 @@ impl<'a> Keyspace<'a> {
             {
                 Change::Touch(ttl)
             }
-            (_, Some(Item { value: ShownValue::String(string), expiry })) => Change::Set(Value::String(string), expiry),
+            (edit, Some(Item { value: ShownValue::String(string), expiry })) => {
+                self.string_change(&edit, string, expiry)
+            }
             (_, Some(_)) => unreachable!("commands write only strings whole"),
         })
     }

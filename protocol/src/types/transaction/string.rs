@@ -3,9 +3,9 @@
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Siblings, StringDigest};
+use crate::types::record::{ByteString, HyperLogLog, MinProtocol, Siblings, StringDigest, Value};
 use crate::types::view::{ShownValue, values};
-use crate::types::write::ExpiryChange;
+use crate::types::write::{Change, ExpiryChange, HyperLogLogWrite};
 
 impl Keyspace<'_> {
     /// Like [`get`](Self::get), but fails unless the value [is a string](Item::is_string).
@@ -55,18 +55,46 @@ impl Keyspace<'_> {
         let is_first_value = match self.edit_of(key) {
             Edit::Nothing => true,
             Edit::Set => self.get(key)?.is_some_and(|item| item.value == value),
-            Edit::Add(_) | Edit::Restart(_) | Edit::Write | Edit::Elements(_) => false,
+            Edit::Add(_) | Edit::Restart(_) | Edit::Write | Edit::HyperLogLog { .. } | Edit::Elements(_) => false,
         };
         self.draft(key, Some(Item { value, expiry }), if is_first_value { Edit::Set } else { Edit::Write })
     }
 
     /// Writes a string in place of `old`, and keeps the expiry.
     pub fn update(&mut self, key: &str, old: Option<&Item>, bytes: &[u8]) -> Result<()> {
+        self.update_by(Edit::Write, key, old, bytes)
+    }
+
+    /// Like [`update`](Self::update), for a HyperLogLog that has all elements of `old`. Subscribers are told if it `has_changed`.
+    pub fn update_hyperloglog(
+        &mut self,
+        key: &str,
+        old: Option<&Item>,
+        value: &HyperLogLog,
+        has_changed: bool,
+    ) -> Result<()> {
+        let edit = match *self.edit_of(key) {
+            Edit::Nothing => Edit::HyperLogLog { is_continued: true, has_changed },
+            Edit::HyperLogLog { is_continued, has_changed: earlier } => {
+                Edit::HyperLogLog { is_continued, has_changed: earlier || has_changed }
+            }
+            _ => Edit::HyperLogLog { is_continued: false, has_changed: true },
+        };
+        self.update_by(edit, key, old, value.as_bytes())
+    }
+
+    fn update_by(&mut self, edit: Edit, key: &str, old: Option<&Item>, bytes: &[u8]) -> Result<()> {
         self.check(Limit::ValueBytes, bytes.len())?;
-        self.draft(
-            key,
-            Some(Item { value: ShownValue::String(bytes.into()), expiry: ExpiryChange::kept(old) }),
-            Edit::Write,
-        )
+        self.draft(key, Some(Item { value: ShownValue::String(bytes.into()), expiry: ExpiryChange::kept(old) }), edit)
+    }
+
+    /// While a peer is older, the commands that its release has write a HyperLogLog as a plain string.
+    pub(super) fn string_change(&self, edit: &Edit, string: ByteString, expiry: ExpiryChange) -> Change {
+        let may_unite = self.op.writable >= MinProtocol::V5 || matches!(edit, Edit::HyperLogLog { .. });
+        if may_unite && HyperLogLog::is_valid(string.as_bytes()) {
+            let is_continued = matches!(edit, Edit::HyperLogLog { is_continued: true, .. });
+            return Change::HyperLogLog(HyperLogLogWrite { string, expiry, is_continued });
+        }
+        Change::Set(Value::String(string), expiry)
     }
 }

@@ -165,8 +165,8 @@ impl<'a> GarbageSchedule<'a> {
         if let Some(collection) = value.collection() {
             return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
         }
-        if value.is_counter() {
-            // Without the counter, a string that it continued would be shown.
+        if value.is_counter() || value.is_hyperloglog() {
+            // Without the value, a string that it continued or one of an earlier life would be shown.
             at = at.max(leftovers_due);
         }
         for member in &value.members {
@@ -196,10 +196,11 @@ impl<'a> GarbageSchedule<'a> {
     }
 
     fn is_string_of_its_own(&self, sibling: &Sibling) -> bool {
-        sibling.value.is_string() && !counter::is_continued(self.key, sibling)
+        sibling.is_plain_string() && !counter::is_continued(self.key, sibling)
     }
 
-    /// Adds the siblings of a counter's earlier lives. They go together, or some could join the last. Returns when they do.
+    /// Adds the siblings of the earlier lives of a counter or a HyperLogLog. They go together, or some could join the last.
+    /// Returns when they do.
     fn add_leftovers(&mut self, values: &[KeyValue<'_>]) -> WallMs {
         let leftovers = self.key.values().filter(|sibling| {
             sibling.value.collection_type().is_none() && !values.iter().any(|value| value.has(sibling))

@@ -25,6 +25,7 @@ impl KeyEvent {
     const EXPIRE: Self = Self { class: b'g', name: "expire" };
     const PERSIST: Self = Self { class: b'g', name: "persist" };
     const SET: Self = Self { class: b'$', name: "set" };
+    const PFADD: Self = Self { class: b'$', name: "pfadd" };
     const INCRBY: Self = Self { class: b'$', name: "incrby" };
     const HINCRBY: Self = Self { class: b'h', name: "hincrby" };
     const INCRBYFLOAT: Self = Self { class: b'$', name: "incrbyfloat" };
@@ -67,6 +68,7 @@ impl KeyEvent {
             KeyCause::Append => (b'$', "append"),
             KeyCause::SetRange => (b'$', "setrange"),
             KeyCause::SetBit => (b'$', "setbit"),
+            KeyCause::PfAdd => return Some(Self::PFADD),
             KeyCause::IncrByFloat => return Some(Self::INCRBYFLOAT),
             KeyCause::HIncrByFloat => return Some(Self::HINCRBYFLOAT),
             KeyCause::SPop => (b's', "spop"),
@@ -111,7 +113,6 @@ impl KeyEvent {
 pub struct ShownKey {
     /// `None` for a string.
     combined: Option<ShownValue>,
-    newest: Dot,
     members: Vec<Dot>,
     expiry: Expiry,
 }
@@ -119,7 +120,7 @@ pub struct ShownKey {
 impl ShownKey {
     pub(super) fn of(value: KeyValue<'_>) -> Self {
         let members = value.members.iter().map(|member| member.dot).collect();
-        Self { newest: value.newest.dot, members, expiry: value.life.expiry, combined: value.combined }
+        Self { members, expiry: value.life.expiry, combined: value.combined }
     }
 
     /// Whether two records of a member of this sorted set show the same score.
@@ -165,6 +166,10 @@ impl KeyTransition<'_> {
         let is_heartbeat = is_renewed && self.entry.cause == Some(KeyCause::Set);
         if let Some(event) = cause.and_then(KeyEvent::of_edit) {
             events.push(event);
+        } else if is_shown && self.repeats_hyperloglog() {
+            // It changes something only where a concurrent write has taken what it repeats.
+            let shown = self.old_end.map(before).transpose()?.flatten().map(|old| old.members).unwrap_or_default();
+            events.extend(self.entry.replaces.iter().any(|dot| !shown.contains(dot)).then_some(KeyEvent::PFADD));
         } else if is_heartbeat || (is_shown && self.entry.value.as_ref().is_some_and(Value::is_string)) {
             events.push(KeyEvent::SET);
         } else if is_shown && self.entry.value.as_ref().is_some_and(Value::is_float_part) {
@@ -182,6 +187,12 @@ impl KeyTransition<'_> {
             _ => {}
         }
         Ok(events)
+    }
+
+    /// Whether the entry is a `PFADD` that changed no register at its node. All other writes of a HyperLogLog have a cause.
+    fn repeats_hyperloglog(&self) -> bool {
+        let is_hyperloglog = self.entry.meta.as_ref().is_some_and(|meta| meta.is_hyperloglog);
+        is_hyperloglog && self.entry.cause.is_none() && !self.entry.is_touch()
     }
 
     /// Returns the events of an entry that leaves no value.
@@ -215,7 +226,7 @@ impl KeyTransition<'_> {
             };
         }
         match (&after.combined, before) {
-            (None, Some(before)) if before.newest == after.newest => Vec::new(),
+            (None, Some(before)) if before.members == after.members => Vec::new(),
             (None, _) => vec![KeyEvent::SET],
             (Some(_), Some(before)) if before.combined == after.combined => Vec::new(),
             (Some(ShownValue::Float(_)), _) => vec![KeyEvent::INCRBYFLOAT],

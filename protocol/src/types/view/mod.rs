@@ -3,6 +3,7 @@
 //! | type | stored | shown |
 //! |---|---|---|
 //! | string | a sibling for each concurrent write | each sibling |
+//! | [`hyperloglog`] | a string for each concurrent write | their union |
 //! | [`counter`] | a *part* for each origin that added | the [sum](number), less the resets |
 //! | [`collection`] | a [*head*](heads) for each concurrent write, and a record for each element | the elements |
 //!
@@ -15,6 +16,7 @@ mod counter;
 mod event_flags;
 mod garbage;
 pub(super) mod heads;
+mod hyperloglog;
 mod key;
 mod key_count;
 mod key_event;

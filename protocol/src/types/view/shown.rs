@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::collection::Collection;
+use super::hyperloglog;
 use super::life::Life;
 use crate::causality::WallMs;
 use crate::types::record::{ByteString, DataType, Decimal, Number, Precision, Sibling, Value};
@@ -72,7 +73,7 @@ impl From<Number> for ShownValue {
     }
 }
 
-/// The two ports differ in which strings are the base of a counter.
+/// The two ports differ in which strings are the base of a counter, and in whether they unite HyperLogLogs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Port {
     Http,
@@ -81,7 +82,7 @@ pub(crate) enum Port {
 
 /// One value of a key, which may have expired.
 pub(crate) struct KeyValue<'a> {
-    /// `None` for a string, which may not be loaded.
+    /// `None` for a string or a union of HyperLogLogs, which may not be loaded.
     pub(crate) combined: Option<ShownValue>,
     /// The siblings that form the value, in order of arrival.
     pub(crate) members: Vec<&'a Sibling>,
@@ -118,6 +119,10 @@ impl<'a> KeyValue<'a> {
         matches!(self.combined, Some(ShownValue::Counter(_) | ShownValue::Float(_)))
     }
 
+    pub(crate) fn is_hyperloglog(&self) -> bool {
+        self.newest.meta().is_hyperloglog
+    }
+
     pub(crate) fn is_whole_counter(&self) -> bool {
         matches!(self.combined, Some(ShownValue::Counter(_)))
     }
@@ -132,6 +137,11 @@ impl<'a> KeyValue<'a> {
     }
 
     pub(crate) fn into_shown(self) -> Option<ShownValue> {
+        if self.is_hyperloglog()
+            && let Some(union) = hyperloglog::union(&self.members)
+        {
+            return Some(ShownValue::String(union));
+        }
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
 

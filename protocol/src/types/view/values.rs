@@ -3,7 +3,7 @@
 use super::legacy::old_keys;
 use super::life::Life;
 use super::shown::{KeyValue, Port, ShownValue};
-use super::{counter, heads};
+use super::{counter, heads, hyperloglog};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
@@ -16,6 +16,7 @@ pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<
     let mut values = Vec::with_capacity(1);
     if siblings.has_new_forms() {
         values.extend(counter::counters(siblings, port).into_iter().flatten());
+        values.extend(hyperloglog::values(siblings, port));
         for kind in CollectionType::ALL {
             values.extend(heads::collection(siblings, kind));
         }
@@ -24,7 +25,7 @@ pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<
         values.extend(old_keys::hash(siblings, now));
     }
     let has_counter = values.iter().any(KeyValue::is_counter);
-    for string in siblings.iter().filter(|sibling| sibling.value.is_string()) {
+    for string in siblings.iter().filter(|sibling| sibling.is_plain_string()) {
         let is_base =
             has_counter && (counter::is_continued(siblings, string) || values.iter().any(|value| value.has(string)));
         if !is_base {

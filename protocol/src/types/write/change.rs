@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    Cause, CollectionType, Expiry, Key, KeyCause, MinProtocol, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
+    ByteString, Cause, CollectionType, Expiry, Key, KeyCause, MinProtocol, Name, Number, Score, Siblings, Ttl,
+    Unreadable, Value,
 };
 use crate::types::view::{Collection, ScoreChange};
 
@@ -14,6 +15,7 @@ use crate::types::view::{Collection, ScoreChange};
 pub enum Change {
     /// Writes a string.
     Set(Value, ExpiryChange),
+    HyperLogLog(HyperLogLogWrite),
     Delete,
     /// Gives the live values another expiry.
     Touch(Ttl),
@@ -64,6 +66,7 @@ impl Change {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
             Self::Set(value, ExpiryChange::Set(Ttl::Millis(_))) => value.min_protocol().max(MinProtocol::V3),
             Self::Set(value, ExpiryChange::Keep(expiry)) => value.min_protocol().max(expiry.min_protocol()),
+            Self::HyperLogLog(_) => MinProtocol::V5,
             Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
             Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
@@ -84,6 +87,7 @@ impl Change {
                     .all(|(name, element)| element.value.is_none() || (is_continued && name.is_note()))
             }
             Self::Elements(..) | Self::Set(..) | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => false,
+            Self::HyperLogLog(_) => false,
         }
     }
 
@@ -108,6 +112,7 @@ impl Change {
     pub fn size(&self) -> usize {
         match self {
             Self::Set(value, _) => value.size(),
+            Self::HyperLogLog(write) => write.string.as_bytes().len(),
             Self::Elements(changes, _) => changes.bytes,
             Self::Caused(_, change) => change.size(),
             Self::RemoveExpired(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
@@ -121,6 +126,15 @@ impl From<Option<Value>> for Change {
     fn from(value: Option<Value>) -> Self {
         value.map_or(Self::Delete, |value| Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)))
     }
+}
+
+/// A write of a valid HyperLogLog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HyperLogLogWrite {
+    pub(crate) string: ByteString,
+    pub(crate) expiry: ExpiryChange,
+    /// Whether it adds to the value that the Redis port shows, if there is one. If not, it begins the key anew.
+    pub(crate) is_continued: bool,
 }
 
 /// An addition to a counter.

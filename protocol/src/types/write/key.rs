@@ -4,8 +4,8 @@ use super::builder::{EntryBuilder, PreparedEntry, newest_expiry};
 use super::change::ExpiryChange;
 use super::next_op::Replacement;
 use super::removal::remove_collections;
-use crate::types::record::{Entry, Meta, Ttl, Unreadable, Value};
-use crate::types::view::KeyValue;
+use crate::types::record::{DataType, Entry, Meta, Ttl, Unreadable, Value};
+use crate::types::view::ShownValue;
 
 pub(super) fn set(
     mut entry: EntryBuilder<'_>,
@@ -26,8 +26,8 @@ pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unrea
     Ok(entry.finish_removal(replacement))
 }
 
-/// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter or a collection it also writes a
-/// renewal, which holds if another node replaces these siblings meanwhile.
+/// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter, a collection or a HyperLogLog it
+/// also writes a renewal, which holds if another node replaces these siblings meanwhile.
 pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, Unreadable> {
     let siblings = entry.siblings;
     let values = entry.values_on_http()?;
@@ -35,12 +35,15 @@ pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, 
     // The Redis port may count an expired sibling as a head of what it shows.
     let rival = if siblings.has_new_forms() { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
     let expiry = entry.next.expiry(ttl, rival);
-    let renewed = values.iter().filter(|value| value.combined.is_some()).max_by_key(|value| value.newest.age());
+    let with_heads = values.iter().filter(|value| value.combined.is_some() || value.is_hyperloglog());
+    let renewed = with_heads.max_by_key(|value| value.newest.age());
     let mut prepared = match renewed {
-        Some(value @ KeyValue { combined: Some(shown), .. }) if siblings.has_new_forms() => {
+        Some(value) if siblings.has_new_forms() => {
             let earlier = entry.next.replace(siblings, |sibling| sibling.value.is_renewal() && value.has(sibling));
-            let meta = Meta { resets: earlier.resets, ..entry.times_after(value) };
-            entry.finish(Value::Renewal(shown.data_type()), expiry, earlier.dots, meta.shared())
+            let data_type = value.combined.as_ref().map_or(DataType::String, ShownValue::data_type);
+            let meta =
+                Meta { resets: earlier.resets, is_hyperloglog: value.is_hyperloglog(), ..entry.times_after(value) };
+            entry.finish(Value::Renewal(data_type), expiry, earlier.dots, meta.shared())
         }
         _ => Entry { expiry, ..Entry::new(entry.key, None, Vec::new()) }.into(),
     };

@@ -6,7 +6,7 @@ use super::change::{Change, ChangeError};
 use super::legacy::old_keys as legacy;
 use super::next_op::NextOp;
 use super::seen::ClientKnowledge;
-use super::{collection, counter, garbage, key};
+use super::{collection, counter, garbage, hyperloglog, key};
 use crate::types::record::{Horizon, Key, KeyStates, MinProtocol, Siblings};
 
 /// What all entries of an op are made with.
@@ -46,6 +46,7 @@ impl EntryWriter<'_> {
         };
         Ok(Some(match change {
             Change::Set(value, expiry) => key::set(entry, value, expiry)?,
+            Change::HyperLogLog(write) => hyperloglog::write(entry, write)?,
             Change::Delete => key::delete(entry)?,
             Change::Touch(ttl) => key::touch(entry, ttl)?,
             Change::Add(add) if is_legacy => legacy::add(entry, add)?,

@@ -1,4 +1,4 @@
-//! Ordered databases and streams need this version on every node.
+//! Ordered databases, streams and HyperLogLogs need this version on every node.
 
 use serde_json::json;
 
@@ -25,6 +25,7 @@ async fn ordered_writes_are_refused_with_the_name_of_an_older_peer() {
     client.expect("GET a; SELECT 1; SET a 1; SELECT 0", json!([null, "+OK", "+OK", "+OK"]));
     client.call("SELECT 1");
     client.expect_error("XADD s * f v", "node 2");
+    client.expect_error("PFADD h a", "node 2");
     cluster.launches[2] = ordered(2, cluster.launches[2].clone());
     switch(&mut cluster, 2, None).await;
     for (port, id) in ports.into_iter().zip(1..) {

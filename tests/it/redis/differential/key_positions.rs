@@ -37,6 +37,10 @@ async fn getkeys_finds_the_keys_that_redis_finds() {
             let mut command = "COMMAND GETKEYS".to_owned();
             for word in format!("{name} {beginning} a b c d e").split(' ') {
                 command += &format!(" {word}");
+                // Redis runs a `PFMERGE` without sources, but finds no key in it.
+                if name == "pfmerge" && command.split(' ').count() == 4 {
+                    continue;
+                }
                 assert_eq!(node.pipeline(&command), redis.pipeline(&command), "{command}");
             }
         }

@@ -109,6 +109,11 @@ impl SmallCluster {
     }
 
     pub(super) fn hear_and_remove(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
+        self.hear_peers(node, away, gets_ops)?;
+        self.remove_due(node, away)
+    }
+
+    pub(super) fn hear_peers(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
         for peer in (0..self.nodes.len()).filter(|peer| *peer != node && Some(*peer) != away) {
             self.commit(peer)?;
             if gets_ops {
@@ -116,6 +121,10 @@ impl SmallCluster {
             }
             self.hear(node, peer);
         }
+        Ok(())
+    }
+
+    pub(super) fn remove_due(&mut self, node: usize, away: Option<usize>) -> Judgement {
         let member = &mut self.nodes[node];
         member.replica.set_time(member.now(self.time));
         let mut entries = member.volume.due_removals(&member.replica.view(), NodeId(node as u32));

@@ -6,6 +6,7 @@
 
 mod clients;
 mod exchange;
+pub mod hyperloglogs;
 mod member;
 mod ordered;
 mod ports;

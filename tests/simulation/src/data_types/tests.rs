@@ -54,6 +54,13 @@ fn generated_scenarios_pass() {
 }
 
 #[test]
+fn generated_scenarios_for_hyperloglogs_pass() {
+    for seed in 0..100 {
+        assert_eq!(crate::Suite::HyperLogLogs.play(seed, None, false).1.violations, [], "seed {seed}");
+    }
+}
+
+#[test]
 fn delete_of_several_lists_keeps_a_concurrent_push() {
     let moves = [
         transaction(A, &[(0, push(0)), (0, push(1)), (1, push(0)), (1, push(1))]),

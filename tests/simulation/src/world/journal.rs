@@ -115,7 +115,7 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
                 ttl: ttl.map(millis),
                 replaces_others: *replaces_others,
             },
-            Change::Elements(..) | Change::Caused(..) => {
+            Change::Elements(..) | Change::HyperLogLog(_) | Change::Caused(..) => {
                 unreachable!("extended schedules have the forms of protocol 3")
             }
             Change::RemoveExpired(_) => {

@@ -38,6 +38,7 @@ impl World {
                 | Change::Delete
                 | Change::Elements(..)
                 | Change::RemoveExpired(_)
+                | Change::HyperLogLog(_)
                 | Change::Caused(..) => {}
             }
         }

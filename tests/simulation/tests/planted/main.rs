@@ -8,6 +8,7 @@
 mod bugs;
 mod data_types;
 mod extended;
+mod hyperloglogs;
 mod messages;
 mod ordered;
 mod plant;
@@ -19,6 +20,7 @@ use std::process::Command;
 use bugs::{BUGS, Bug};
 use data_types::TYPES_BUGS;
 use extended::EXTENDED_BUGS;
+use hyperloglogs::HYPERLOGLOG_BUGS;
 use messages::MESSAGE_BUGS;
 use ordered::ORDERED_BUGS;
 use plant::planted;
@@ -36,7 +38,7 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS).chain(ORDERED_BUGS)
+    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS).chain(ORDERED_BUGS).chain(HYPERLOGLOG_BUGS)
 }
 
 #[test]
@@ -63,6 +65,7 @@ fn every_bug_is_found() {
         (TYPES_BUGS, &["--types"]),
         (MESSAGE_BUGS, &["--messages"]),
         (ORDERED_BUGS, &["--ordered"]),
+        (HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
     ];
     for (bugs, flags) in suites {
         let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);

@@ -1,0 +1,36 @@
+//! Concurrent HyperLogLogs. Each is a string with all that its node had, and counts as a head of the key's [life](super::life).
+//! The Redis port shows the union of the last life. HTTP shows its strings as siblings, with the same end.
+//!
+//! Their [metas](crate::types::Meta::is_hyperloglog) tell them from other strings, because a store may not load their bytes.
+
+use super::life::Life;
+use super::shown::{KeyValue, Port};
+use crate::types::record::{ByteString, Registers, Sibling, Siblings};
+
+pub(super) fn values(key: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
+    let heads = key.iter().filter(|sibling| sibling.meta().is_hyperloglog);
+    let Some(life) = Life::last(heads.clone().map(Life::of_head)) else { return Vec::new() };
+    let members = heads.filter(|head| head.meta().since >= life.since);
+    let mut values = Vec::new();
+    for string in members.clone().filter(|member| member.value.is_string()) {
+        if port == Port::Redis {
+            return Vec::from_iter(KeyValue::new(None, members.collect(), life));
+        }
+        let with_renewals = members.clone().filter(|member| member.dot == string.dot || member.value.is_renewal());
+        values.extend(KeyValue::new(None, with_renewals.collect(), life));
+    }
+    values
+}
+
+/// Returns `None` unless there are several strings, of which none is [blank](Siblings::blanked).
+pub(super) fn union(members: &[&Sibling]) -> Option<ByteString> {
+    let strings = members.iter().filter(|member| member.value.is_string());
+    if strings.clone().count() < 2 {
+        return None;
+    }
+    let mut registers = Registers::default();
+    for string in strings {
+        registers.merge(&string.value.bytes()).ok()?;
+    }
+    Some(registers.encode().as_bytes().into())
+}
