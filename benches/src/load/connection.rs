@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::systems::redis::encode;
+
 /// Large enough for the headers and most bodies. Longer bodies are read in pieces and dropped.
 const BUFFER_BYTES: usize = 128 * 1024;
 
@@ -15,6 +17,8 @@ pub enum Protocol {
     Resp,
     /// Each request has so many commands. Their replies count as one answer.
     RespPipeline(usize),
+    /// Each request is an `XREADGROUP` of one entry. Its exchange includes the `XACK` of that entry.
+    RespConsumer,
 }
 
 /// The parts of an answer that matter here.
@@ -53,7 +57,27 @@ impl Connection {
         // A server may refuse a request before it has received everything. Then sending can fail although there is an
         // answer.
         let sent = self.stream.write_all(request).await;
-        self.answer(0).await.map_err(|error| sent.err().unwrap_or(error))
+        let answer = self.answer(0).await.map_err(|error| sent.err().unwrap_or(error))?;
+        if self.protocol == Protocol::RespConsumer {
+            self.acknowledge(request).await?;
+        }
+        Ok(answer)
+    }
+
+    /// Acknowledges the entry in the last answer, and checks that it was pending.
+    async fn acknowledge(&mut self, request: &[u8]) -> io::Result<()> {
+        let line =
+            |bytes, at| str::from_utf8(bytes).ok().and_then(|it| it.lines().nth(at)).ok_or(ErrorKind::InvalidData);
+        let group = line(request, 6)?;
+        let key = line(&self.buffer[..self.head], 3)?;
+        let id = line(&self.buffer[..self.head], 7)?;
+        let command = format!("XACK {key} {group} {id}");
+        self.stream.write_all(encode(&command).as_bytes()).await?;
+        self.answer(0).await?;
+        match &self.buffer[..self.head] {
+            b":1\r\n" => Ok(()),
+            _ => Err(io::Error::other(format!("{command} finds no pending entry"))),
+        }
     }
 
     /// Like `exchange`, but sends the headers first, and the body when the server asks for it.
@@ -111,7 +135,7 @@ impl Connection {
 fn head(protocol: Protocol, bytes: &[u8]) -> io::Result<Option<Answer>> {
     match protocol {
         Protocol::Http => http_head(bytes),
-        Protocol::Resp => resp_head(bytes),
+        Protocol::Resp | Protocol::RespConsumer => resp_head(bytes),
         Protocol::RespPipeline(replies) => resp_items(bytes, 0, replies),
     }
 }

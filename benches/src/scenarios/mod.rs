@@ -19,6 +19,7 @@ mod overload;
 mod reads;
 mod resp;
 mod siblings;
+mod streams;
 mod tracing;
 mod transfer;
 mod values;
@@ -57,6 +58,7 @@ pub const SCENARIOS: &[Scenario] = &[
         about: "a sorted set of a million members; a queue after ten million jobs",
         run: ordered::run_all,
     },
+    Scenario { name: "streams", about: "64 clients add to a capped stream, or read as a group", run: streams::run_all },
     Scenario {
         name: "commands",
         about: "each Redis command on a thousand and a million elements, beside Valkey",

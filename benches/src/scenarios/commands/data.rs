@@ -42,7 +42,24 @@ pub(super) fn load(servers: &ComparedServers, cases: &[&CommandCase], size: u64)
             fill(servers, &format!("{command} {key}"), size * percent / 100, words)?;
         }
     }
+    if cases.iter().any(|case| case.uses("stream")) {
+        fill_stream(servers, size).context("loading the stream")?;
+    }
     servers.settle()
+}
+
+fn fill_stream(servers: &ComparedServers, size: u64) -> Result<()> {
+    for server in [servers.node].into_iter().chain(servers.valkey()) {
+        let mut client = server.connect()?;
+        client.call("XGROUP CREATE stream busy 0 MKSTREAM")?;
+        client.call("XGROUP CREATE stream fresh 0")?;
+        for first in (0..size).step_by(BATCH as usize) {
+            let add = |index| format!("XADD stream {index}-1 name {}", name(index));
+            client.pipeline(&Vec::from_iter((first..size.min(first + BATCH)).map(add)))?;
+            client.call("XREADGROUP GROUP busy owner STREAMS stream >")?;
+        }
+    }
+    Ok(())
 }
 
 fn fill(servers: &ComparedServers, command: &str, count: u64, words: fn(u64) -> String) -> Result<()> {
