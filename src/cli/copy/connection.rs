@@ -8,6 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use super::address::ServerAddress;
+use super::nested::NestedReply;
 use crate::cli::failure::CliError;
 use crate::cli::output::shown_bytes;
 
@@ -15,7 +16,7 @@ const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The usual budget for the replies of a pipeline.
 pub(super) const REPLY_BYTES: usize = 16 << 20;
-/// The memory of a string in a reply, without its bytes.
+/// The memory of an item of a reply, without its bytes.
 const ITEM_BYTES: usize = 48;
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
@@ -25,6 +26,17 @@ const FATAL_CODES: [&str; 9] =
 
 /// The strings and numbers of a reply in their order, without its nulls and its nesting. Or its first error.
 pub(super) type Reply = Result<Vec<Vec<u8>>, String>;
+
+pub(super) enum ReplyItem {
+    Null,
+    /// A string or a number.
+    Word(Vec<u8>),
+    /// The start of an array of this length.
+    Array(usize),
+}
+
+/// The items of a reply in their order, or its first error.
+type RawReply = Result<Vec<ReplyItem>, String>;
 
 /// An encoded pipeline.
 #[derive(Default)]
@@ -48,6 +60,11 @@ impl Commands {
             self.bytes.extend_from_slice(b"\r\n");
         }
         self.count += 1;
+    }
+
+    pub(super) fn append(&mut self, other: Self) {
+        self.bytes.extend(other.bytes);
+        self.count += other.count;
     }
 
     pub(super) fn count(&self) -> usize {
@@ -91,7 +108,7 @@ impl RedisClient {
 
     /// Sends one command that may fail. If a master of a Redis Cluster lacks the slot of its key, the reply is empty.
     pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
-        let reply = self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0);
+        let reply = flatten(self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0));
         Ok(reply.or_else(|why| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) }))
     }
 
@@ -102,6 +119,19 @@ impl RedisClient {
 
     /// Like [`Self::call`]. A reply that would bring the memory of all over `budget` is skipped, and becomes an error.
     pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
+        Ok(self.call_raw(commands, budget).await?.into_iter().map(flatten).collect())
+    }
+
+    /// Like [`Self::call_within`], but the replies keep their nesting.
+    pub(super) async fn call_nested(
+        &mut self,
+        commands: Commands,
+        budget: usize,
+    ) -> Result<Vec<Result<NestedReply, String>>, CliError> {
+        Ok(self.call_raw(commands, budget).await?.into_iter().map(|reply| NestedReply::of(reply?)).collect())
+    }
+
+    async fn call_raw(&mut self, commands: Commands, budget: usize) -> Result<Vec<RawReply>, CliError> {
         let replies = self.exchange(commands, budget).await?;
         match replies.iter().filter_map(|reply| reply.as_ref().err()).find(|why| has_code(why, &FATAL_CODES)) {
             Some(why) => Err(failed(&self.name, why)),
@@ -109,7 +139,7 @@ impl RedisClient {
         }
     }
 
-    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
+    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<RawReply>, CliError> {
         let Self { name, reader, writer, reply_bytes, first_hint } = self;
         // A server may stop reading until its replies are read, so both happen at once.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
@@ -142,8 +172,13 @@ pub(super) fn failed(server: impl std::fmt::Display, why: impl std::fmt::Display
     CliError::Failed(format!("{server}: {why}"))
 }
 
+fn flatten(reply: RawReply) -> Reply {
+    let word = |item| if let ReplyItem::Word(word) = item { Some(word) } else { None };
+    Ok(reply?.into_iter().filter_map(word).collect())
+}
+
 /// Returns a reply and its size in memory. A reply of more than `room` is skipped.
-async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(Reply, usize)> {
+async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(RawReply, usize)> {
     let foreign = || io::Error::other("the server does not speak the Redis protocol");
     let (mut items, mut error, mut bytes, mut missing, mut line) = (Vec::new(), None, 0_usize, 1_usize, Vec::new());
     while missing > 0 {
@@ -154,24 +189,33 @@ async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) ->
         }
         let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(foreign()) };
         let length = || str::from_utf8(text).ok().and_then(|text| text.parse::<u32>().ok()).ok_or_else(foreign);
-        match kind {
-            b'$' | b'*' if text == b"-1" => {}
-            b'*' => missing = missing.saturating_add(length()? as usize),
-            b'-' => error = error.or_else(|| Some(shown_bytes(text))),
+        bytes += ITEM_BYTES;
+        let item = match kind {
+            b'$' | b'*' if text == b"-1" => ReplyItem::Null,
+            b'*' => {
+                let length = length()? as usize;
+                missing = missing.saturating_add(length);
+                ReplyItem::Array(length)
+            }
+            b'-' => {
+                error = error.or_else(|| Some(shown_bytes(text)));
+                continue;
+            }
             b'+' | b':' => {
-                bytes += ITEM_BYTES + text.len();
-                items.extend((bytes <= room).then(|| text.to_vec()));
+                bytes += text.len();
+                ReplyItem::Word(text.to_vec())
             }
             b'$' => {
                 let length = length()? as usize;
-                bytes += ITEM_BYTES + length;
+                bytes += length;
                 let mut item = vec![0; if bytes <= room { length } else { 0 }];
                 reader.read_exact(&mut item).await?;
                 skip(reader, length - item.len() + 2).await?;
-                items.extend((bytes <= room).then_some(item));
+                ReplyItem::Word(item)
             }
             _ => return Err(foreign()),
-        }
+        };
+        items.extend((bytes <= room).then_some(item));
     }
     let error = error.or_else(|| (bytes > room).then(|| format!("a reply of {bytes} bytes is too large")));
     Ok((error.map_or(Ok(items), Err), bytes))
@@ -199,7 +243,7 @@ mod tests {
     async fn replies_are_flattened_or_skipped_whole() {
         let mut bytes =
             &b"*2\r\n$1\r\n0\r\n*3\r\n$2\r\n\r\n\r\n$-1\r\n:7\r\n*2\r\n+OK\r\n-ERR a\r\n$3\r\nabc\r\n$0\r\n\r\n"[..];
-        let mut next = async |room| read_reply(&mut bytes, room).await.unwrap().0;
+        let mut next = async |room| flatten(read_reply(&mut bytes, room).await.unwrap().0);
         assert_eq!(next(1_000).await.unwrap(), [&b"0"[..], b"\r\n", b"7"]);
         assert_eq!(next(1_000).await.unwrap_err(), "ERR a");
         assert_eq!(next(ITEM_BYTES + 2).await.unwrap_err(), "a reply of 51 bytes is too large");

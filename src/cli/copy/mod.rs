@@ -7,10 +7,12 @@ mod address;
 mod connection;
 mod info;
 mod login;
+mod nested;
 mod pages;
 mod progress;
 mod separation;
 mod source;
+mod streams;
 mod transfer;
 mod warnings;
 
@@ -88,7 +90,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
 
     let databases = source::databases(&mut source, from.database).await?;
     let progress = Progress::new(databases.iter().map(|database| database.keys).sum());
-    let mut transfer = Transfer::new(source, target, progress).await?;
+    let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
     copy_databases(&mut transfer, databases, to.database, kinship).await?;
     let final_info = ServerInfo::of_source(&mut transfer.source).await?;
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {

@@ -1,11 +1,11 @@
-//! The commands that read and write each type. A collection is read in *pages*.
+//! The commands that read and write each type but streams. A collection is read in *pages*.
 
 use super::connection::Commands;
 
 /// A transaction has one element, or at most about so many bytes of elements.
-const TRANSACTION_BYTES: usize = 1 << 20;
+pub(super) const TRANSACTION_BYTES: usize = 1 << 20;
 /// What a word costs a node in addition to its bytes.
-const WORD_BYTES: usize = 64;
+pub(super) const WORD_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyType {

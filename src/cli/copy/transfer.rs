@@ -7,25 +7,27 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::connection::{Commands, REPLY_BYTES, RedisClient, Reply};
+use super::info::ServerInfo;
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
 use super::progress::Progress;
 use crate::cli::failure::CliError;
 use crate::cli::output::{escaped_bytes, shown_bytes};
 
 const FIRST_BATCH_KEYS: usize = 16;
-const FIRST_PAGE_ELEMENTS: usize = 256;
+pub(super) const FIRST_PAGE_ELEMENTS: usize = 256;
 /// The most keys or elements that one scan asks for.
-const MAX_SCAN_COUNT: usize = 2_048;
+pub(super) const MAX_SCAN_COUNT: usize = 2_048;
 /// The budget for a single element: a field and a value of the greatest size that Redis allows.
-const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
+pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 
 /// Why a key is left out, if it is.
-type KeyOutcome<T> = Result<T, String>;
+pub(super) type KeyOutcome<T> = Result<T, String>;
 
 pub(super) struct Transfer {
     pub(super) source: RedisClient,
     pub(super) target: RedisClient,
     pub(super) progress: Progress,
+    pub(super) source_is_node: bool,
     /// Whether the source has `PEXPIRETIME`, which came with Redis 7.0.
     tells_expiry_time: bool,
     database: u64,
@@ -37,11 +39,12 @@ type TimedPage = (Page, Option<u64>);
 impl Transfer {
     pub(super) async fn new(
         mut source: RedisClient,
+        source_info: &ServerInfo,
         target: RedisClient,
         progress: Progress,
     ) -> Result<Self, CliError> {
         let tells_expiry_time = source.probe(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
-        Ok(Self { source, target, progress, tells_expiry_time, database: 0 })
+        Ok(Self { source, target, progress, source_is_node: source_info.is_node(), tells_expiry_time, database: 0 })
     }
 
     /// Chooses the databases. The inner error is the target's refusal.
@@ -74,8 +77,13 @@ impl Transfer {
     async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CliError> {
         let (mut questions, mut reads, mut writes) = <(Commands, Commands, Commands)>::default();
         let (mut requests, mut written, mut large) = (Vec::new(), Vec::new(), Vec::new());
+        let mut streams = Vec::new();
         keys.iter().for_each(|key| questions.push(&[b"TYPE", key]));
         for (key, reply) in keys.iter().zip(self.source.call(questions).await?) {
+            if reply.as_ref().is_ok_and(|words| words == &[b"stream"]) {
+                streams.push(key.as_slice());
+                continue;
+            }
             match first_request(reply) {
                 Ok(Some(request)) => requests.push((key, request)),
                 outcome => self.note(key, outcome.map(|_| false))?,
@@ -102,7 +110,7 @@ impl Transfer {
             let outcome = self.copy_alone(key).await?;
             self.note(key, outcome)?;
         }
-        Ok(bytes)
+        Ok(bytes + self.copy_streams(&streams).await?)
     }
 
     /// Returns whether the key existed. If the target got only a part of the key, it is deleted there.
@@ -155,7 +163,17 @@ impl Transfer {
     /// Adds two commands. The expiry is read last, so that it also tells whether the key has gone meanwhile.
     fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
         request.push(key, commands);
-        commands.push(&[if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }, key]);
+        commands.push(&[self.expiry_command(), key]);
+    }
+
+    pub(super) fn expiry_command(&self) -> &'static [u8] {
+        if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }
+    }
+
+    /// Takes the reply of [`Self::expiry_command`], and returns Unix milliseconds.
+    pub(super) fn expiry_time(&self, reply: i64) -> Option<u64> {
+        let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { now_ms() })
     }
 
     /// Takes the two replies of a read. Returns `None` if the key has gone.
@@ -166,19 +184,21 @@ impl Transfer {
     ) -> KeyOutcome<Option<TimedPage>> {
         let [words, expiry] = [(); 2].map(|()| replies.next().expect("each command has a reply"));
         let page = request.page(words?)?;
-        let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
         match number::<i64>(&expiry?.concat()).ok_or("the expiry is not a number")? {
             ..-1 => Ok(None),
-            -1 => Ok(Some((page, None))),
-            ms => Ok(Some((page, Some(ms.unsigned_abs() + if self.tells_expiry_time { 0 } else { now_ms() })))),
+            ms => Ok(Some((page, self.expiry_time(ms)))),
         }
     }
 
     /// `outcome` tells whether the key existed.
-    fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CliError> {
+    pub(super) fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CliError> {
         self.progress.count_key(outcome == Ok(true));
         let Err(why) = outcome else { return Ok(()) };
-        self.progress.leave_out(&format!("'{}' in database {}", escaped_bytes(key), self.database), &why)
+        self.progress.leave_out(&self.key_name(key), &why)
+    }
+
+    pub(super) fn key_name(&self, key: &[u8]) -> String {
+        format!("'{}' in database {}", escaped_bytes(key), self.database)
     }
 }
 
@@ -193,11 +213,11 @@ fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
 }
 
 /// Takes all replies.
-fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()> {
+pub(super) fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()> {
     replies.map(|reply| reply.map(drop)).reduce(Result::and).unwrap_or(Ok(()))
 }
 
 /// Returns how many keys or elements to ask for next, after `count` of them had this size.
-fn resized(count: usize, bytes: usize) -> usize {
+pub(super) fn resized(count: usize, bytes: usize) -> usize {
     (count * (REPLY_BYTES / 4) / bytes.max(1)).clamp(1, 2 * count)
 }

@@ -5,6 +5,7 @@ mod dumps;
 mod hyperloglogs;
 mod logins;
 mod sources;
+mod streams;
 
 use std::fs;
 use std::process::Command;
@@ -125,20 +126,19 @@ async fn what_is_left_out_is_named_and_the_rest_is_copied() {
     let (node, mut client) = (RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100")]).await, from.client());
     let long = "v".repeat(101);
     client.call_in_batches("RPUSH half", (0..1_000).map(|at| at.to_string()).chain([long.clone()]));
-    client.call(&format!("XADD {BINARY} * f v; SET long {long}; SET fine v EX 1000; SELECT 16; SET far v"));
+    client.call(&format!("SET {BINARY} {long}; SET fine v EX 1000; SELECT 16; SET far v"));
     let Run { code, out, err } = copy(from.port, node.port);
     let mut lines: Vec<_> = out.lines().collect();
     lines.sort_unstable();
     let over = "in database 0: ERR over the limit of 100 bytes in a value (CAUSEWAY_MAX_VALUE_BYTES)";
     let expected = [
-        r"left out '\xff\x00\r\n' in database 0: the type stream is not supported",
+        &format!(r"left out '\xff\x00\r\n' {over}"),
         &format!("left out 'half' {over}"),
-        &format!("left out 'long' {over}"),
         "left out database 16 with 1 key: ERR DB index is out of range",
     ];
     assert!(lines[0].starts_with("copied 1 key in "), "{out}");
     assert_eq!((code, &lines[1..]), (Some(1), &expected[..]));
-    assert!(err.ends_with("a node lacks: XADD\ncauseway: the copy is incomplete: 4 omissions\n"), "{err}");
+    assert_eq!(err, "causeway: the copy is incomplete: 3 omissions\n");
     assert_eq!(node.client().call("KEYS *"), json!(["fine"]));
     assert!((900..=1_000).contains(&node.client().call("TTL fine").as_i64().unwrap()));
 }

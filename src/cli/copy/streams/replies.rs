@@ -1,0 +1,158 @@
+//! What the source says of a stream.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
+
+use crate::cli::copy::nested::NestedReply;
+
+/// The id of an entry: its milliseconds in the upper half, and its sequence number in the lower one.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SourceId(u128);
+
+impl SourceId {
+    pub(super) const MAX: Self = Self(u128::MAX);
+
+    pub(super) fn successor(self) -> Option<Self> {
+        self.0.checked_add(1).map(Self)
+    }
+}
+
+impl FromStr for SourceId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (ms, sequence) = text.split_once('-').unwrap_or_default();
+        Ok(Self(u128::from(ms.parse::<u64>()?) << 64 | u128::from(sequence.parse::<u64>()?)))
+    }
+}
+
+impl fmt::Display for SourceId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}-{}", self.0 >> 64, self.0 as u64)
+    }
+}
+
+/// The reply of `XINFO STREAM`.
+pub(super) struct SourceStream {
+    pub(super) groups: u64,
+    pub(super) last_id: SourceId,
+    pub(super) entries_added: u64,
+    pub(super) max_deleted_id: SourceId,
+}
+
+impl SourceStream {
+    /// Redis before 7.0 lacks the last two fields.
+    pub(super) fn parse(reply: &NestedReply) -> Result<Self, String> {
+        Ok(Self {
+            groups: reply.field("groups")?.parse()?,
+            last_id: reply.field("last-generated-id")?.parse()?,
+            entries_added: reply.optional("entries-added")?.unwrap_or_default(),
+            max_deleted_id: reply.optional("max-deleted-entry-id")?.unwrap_or_default(),
+        })
+    }
+}
+
+/// An item of `XINFO GROUPS`.
+pub(super) struct SourceGroup {
+    pub(super) name: Vec<u8>,
+    pub(super) last_delivered_id: SourceId,
+    /// It is -1 if the source does not know it.
+    pub(super) entries_read: i64,
+    lag: Option<i64>,
+    /// How many copied entries have an id above the last delivered one.
+    entries_ahead: i64,
+    has_entries_behind: bool,
+}
+
+impl SourceGroup {
+    pub(super) fn parse(reply: &NestedReply) -> Result<Self, String> {
+        Ok(Self {
+            name: reply.field("name")?.word()?.to_vec(),
+            last_delivered_id: reply.field("last-delivered-id")?.parse()?,
+            entries_read: reply.optional("entries-read")?.unwrap_or(-1),
+            lag: reply.optional("lag")?,
+            entries_ahead: 0,
+            has_entries_behind: false,
+        })
+    }
+
+    pub(super) fn count_entries(&mut self, page: &StreamPage) {
+        for (id, _) in page.ids.iter().filter(|(_, content)| content.fields.is_some()) {
+            if *id > self.last_delivered_id {
+                self.entries_ahead += 1;
+            } else {
+                self.has_entries_behind = true;
+            }
+        }
+    }
+
+    /// Returns whether a node has yet to deliver entries below the last delivered id. The lag also counts entries that were
+    /// trimmed unread, but such a trim leaves none below that id.
+    pub(super) fn awaits_late_entries(&self) -> bool {
+        self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
+    }
+}
+
+/// An item of `XPENDING`.
+pub(super) struct SourceDelivery<'a> {
+    pub(super) group: &'a [u8],
+    pub(super) consumer: &'a [u8],
+    pub(super) idle_ms: &'a [u8],
+    pub(super) count: &'a [u8],
+}
+
+#[derive(Default)]
+pub(super) struct IdContent<'a> {
+    /// The entry's fields and values, unless it is deleted.
+    pub(super) fields: Option<Vec<&'a [u8]>>,
+    pub(super) deliveries: Vec<SourceDelivery<'a>>,
+}
+
+/// All entries and pending entries in a range of ids.
+pub(super) struct StreamPage<'a> {
+    pub(super) ids: BTreeMap<SourceId, IdContent<'a>>,
+    /// The start of the next page, if there is one.
+    pub(super) next: Option<SourceId>,
+}
+
+impl<'a> StreamPage<'a> {
+    /// Takes the reply of `XRANGE`, and that of `XPENDING` for each group. Each was limited to `count` items, so the page ends
+    /// where the first full reply ends.
+    pub(super) fn parse(
+        entries: &'a NestedReply,
+        pending: &'a [(Vec<u8>, NestedReply)],
+        count: usize,
+    ) -> Result<Self, String> {
+        let mut ids = BTreeMap::<SourceId, IdContent>::new();
+        let mut end = end_of(entries, count)?;
+        for entry in entries.items()? {
+            let [id, fields] = entry.tuple()?;
+            let fields = fields.items()?.iter().map(NestedReply::word).collect::<Result<_, _>>()?;
+            ids.entry(id.parse()?).or_default().fields = Some(fields);
+        }
+        for (group, reply) in pending {
+            end = end.min(end_of(reply, count)?);
+            for item in reply.items()? {
+                let [id, consumer, idle_ms, count] = item.tuple()?;
+                let delivery = SourceDelivery {
+                    group,
+                    consumer: consumer.word()?,
+                    idle_ms: idle_ms.word()?,
+                    count: count.word()?,
+                };
+                ids.entry(id.parse()?).or_default().deliveries.push(delivery);
+            }
+        }
+        ids.retain(|id, _| *id <= end);
+        Ok(Self { ids, next: end.successor() })
+    }
+}
+
+/// Returns the id up to which a reply of at most `count` items is complete.
+fn end_of(reply: &NestedReply, count: usize) -> Result<SourceId, String> {
+    let Some(last) = reply.items()?.get(count - 1) else { return Ok(SourceId::MAX) };
+    let [id] = last.tuple()?;
+    id.parse()
+}
