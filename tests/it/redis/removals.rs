@@ -7,6 +7,7 @@ mod costs;
 mod memory;
 mod queues;
 mod recovery;
+mod streams;
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -14,7 +14,7 @@ use crate::support::process::Process;
 use crate::support::until_within;
 
 const JOBS: usize = 1_000_000;
-const LOG_BYTES: usize = 16 << 20;
+pub(super) const LOG_BYTES: usize = 16 << 20;
 /// The documented bound for a node with little live data. The jobs take more than twice as much.
 const MAX_DISK_BYTES: usize = (68 << 20) + LOG_BYTES;
 
@@ -25,7 +25,7 @@ enum Remover {
 }
 
 /// Returns 192 bytes that compress badly.
-fn job(number: usize) -> String {
+pub(super) fn job(number: usize) -> String {
     (0..6).map(|part| format!("{:032x}", xxh3_128(&(6 * number + part).to_le_bytes()))).collect()
 }
 
@@ -56,7 +56,7 @@ fn print_waits(when: &str, bystanders: [BusyClient; 3]) {
     );
 }
 
-async fn disk_bytes(api: &Api) -> usize {
+pub(super) async fn disk_bytes(api: &Api) -> usize {
     api.metric("causeway_disk_bytes").await.unwrap_or_default() as usize
 }
 
