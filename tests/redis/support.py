@@ -43,6 +43,11 @@ def apps_python() -> str:
     return os.environ["CAUSEWAY_TEST_APPS_PYTHON"]
 
 
+def more_apps_python() -> str:
+    """Returns the interpreter for the drivers in more-apps, whose libraries conflict with those of the others."""
+    return os.environ["CAUSEWAY_TEST_MORE_APPS_PYTHON"]
+
+
 def documented(page: str, heading: str, *ports: int) -> str:
     """Returns the first code block below a heading, with these ports in the place of 6390, 6391 and so on."""
     section = (ROOT / "docs/redis" / page).read_text().split(f"# {heading}\n")[1]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from nodes import Cluster
-from support import TIMEOUT_SECONDS, apps_python, metric, needing, output_of, running, sole_primary
+from support import TIMEOUT_SECONDS, apps_python, metric, more_apps_python, needing, output_of, running, sole_primary
 
 DRIVERS = {
     Path(path).stem.removeprefix("app_"): Path(path) for path in os.environ["CAUSEWAY_TEST_DRIVERS"].splitlines()
@@ -18,9 +18,6 @@ DRIVERS = {
 
 # These scenarios fail without the command. All others must pass.
 MISSING_COMMANDS = {
-    # Streams and HyperLogLog.
-    "pottery/hyperloglog": "PFADD",
-    "rq/jobs": "XADD",
     # The dump format of Redis.
     "migration/dump": "DUMP",
     "migration/migrate": "RESTORE",
@@ -31,7 +28,8 @@ MISSING_COMMANDS = {
 
 def all_scenarios() -> list[str]:
     """Returns the functions that a driver registers, by `scenario` or by a decorator of its own."""
-    scenarios = []
+    # The driver registers this one only when it finds Sidekiq 7.
+    scenarios = ["sidekiq/metrics"]
     for driver, path in DRIVERS.items():
         statements = ast.parse(path.read_text()).body
         functions = [each for each in statements if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)]
@@ -43,8 +41,11 @@ def all_scenarios() -> list[str]:
 
 def check(scenario: str, port: int) -> None:
     driver, name = scenario.split("/")
-    command = [apps_python(), str(DRIVERS[driver]), "127.0.0.1", str(port), name]
-    with running(command, stdout=subprocess.PIPE) as process:
+    python = more_apps_python() if DRIVERS[driver].parent.name == "more-apps" else apps_python()
+    command = [python, str(DRIVERS[driver]), "127.0.0.1", str(port), name]
+    # The colon adds the system's gems. Those have Sidekiq 6, which test_ordered.py uses.
+    environment = os.environ | {"GEM_PATH": os.environ["CAUSEWAY_TEST_SIDEKIQ_7"] + ":"}
+    with running(command, env=environment, stdout=subprocess.PIPE) as process:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
     assert (process.returncode, output.split()) == (0, ["ok", name]), output
 

@@ -12,7 +12,17 @@ from typing import NamedTuple
 import pytest
 
 from nodes import PATIENCE_SECONDS, Cluster, Node, until
-from support import apps_python, ask, double_pops, installed_with, ordered_cluster, output_of, running, scaled
+from support import (
+    apps_python,
+    ask,
+    double_pops,
+    installed_with,
+    more_apps_python,
+    ordered_cluster,
+    output_of,
+    running,
+    scaled,
+)
 
 JOBS = scaled(10_000)
 # At each node. The workers of one node can't keep up with all producers, so every node runs jobs.
@@ -39,6 +49,19 @@ QUEUES = {
     ),
     "sidekiq": JobQueue("jobs.rb", "ruby", "sidekiq -r ./jobs.rb -c 1 -e production".split(), ["queue:default"]),
     "laravel": JobQueue("jobs.php", "php", ["php", "jobs.php"], ["queues:default", "queues:default:reserved"]),
+    # The producers of these two also wait for the result of each job.
+    "bullmq": JobQueue(
+        "bullmq_jobs.py",
+        more_apps_python(),
+        [more_apps_python(), "bullmq_jobs.py"],
+        ["bull:jobs:wait", "bull:jobs:active"],
+    ),
+    "rq": JobQueue(
+        "rq_jobs.py",
+        apps_python(),
+        [apps_python(), "rq_jobs.py"],
+        ["rq:queue:default", "rq:queue:default:intermediate", "rq:wip:default", "rq:failed:default"],
+    ),
 }
 
 

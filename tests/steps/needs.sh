@@ -40,18 +40,16 @@ need_redis_server() { # Debian's package redis-server would start a service. Its
   ln -sf "$(command -v redis-check-rdb)" "$target/tools/redis-server"
 }
 
-need_redis_apps() { # need_redis_apps DIRECTORY: installs the libraries and programs that its drivers need
-  CAUSEWAY_TEST_DRIVERS=$(readlink -f "$1"/app_*.py)
-  export CAUSEWAY_TEST_DRIVERS CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
+need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and programs that their drivers need
+  CAUSEWAY_TEST_DRIVERS=$(find "$@" -name 'app_*.py' -exec readlink -f {} + | sort)
+  CAUSEWAY_TEST_SIDEKIQ_7=$(tests/debian-next ruby-sidekiq ruby-redis-client ruby-connection-pool)/usr/share/rubygems-integration/all
+  export CAUSEWAY_TEST_DRIVERS CAUSEWAY_TEST_SIDEKIQ_7 CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
   { cat "$1/requirements.txt" && echo valkey==6.2.0; } >"$scratch/requirements.txt"
   (need_python redis-apps "$scratch/requirements.txt")
+  export CAUSEWAY_TEST_MORE_APPS_PYTHON=$target/redis-more-apps/bin/python
+  (need_python redis-more-apps "$2/requirements.txt")
   # Installing the exporter would start a service.
   PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
-}
-
-need_laravel() { # need_laravel DRIVER: adds Laravel's driver to those of need_redis_apps
-  [ -f "$1" ] || { leave_out "Laravel, whose driver is not at $1" && return; }
-  CAUSEWAY_TEST_DRIVERS+=$'\n'$(readlink -f "$1")
 }
 
 need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a program from conda-forge, unless it is on the PATH

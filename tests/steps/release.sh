@@ -128,10 +128,11 @@ step_redis() {
   export CAUSEWAY_TEST_KITS=$scratch/kits
   need_static_binary
   PATH=$PATH:$(tests/valkey)
-  if [ -d "$kits/apps" ]; then
+  if [ -d "$kits/apps" ] && [ -d "$kits/more-apps" ]; then
     need_package node nodejs
     need_package javac default-jdk-headless
-    need_packages git php-cli php-redis php-predis php-laravel-framework ruby-railties ruby-redis-actionpack ruby-sidekiq ruby-webrick
+    need_packages git php-cli php-redis php-predis php-laravel-framework ruby-railties ruby-redis-actionpack ruby-sidekiq ruby-webrick \
+      php-symfony-{cache,lock,semaphore,redis-messenger}
     need_redis_server
     need_image "$binary"
     need_compose_project
@@ -141,8 +142,7 @@ step_redis() {
     for kit in java node python php; do tar --extract --file "$kits/$kit.tar.xz" --directory "$CAUSEWAY_TEST_KITS"; done
     (need_python redis-kit "$CAUSEWAY_TEST_KITS/python/requirements.txt")
     export CAUSEWAY_TEST_KIT_PYTHON=$target/redis-kit/bin/python
-    need_redis_apps "$kits/apps"
-    need_laravel "$kits/more-apps/app_laravel.py"
+    need_redis_apps "$kits/apps" "$kits/more-apps"
     for program in gitea=1.25.5 oauth2-proxy=7.15.1 traefik=3.7.1; do
       need_conda_package "${program%=*}" "${program#*=}"
       # The names of a program's tests contain the first word of its own name.
@@ -165,7 +165,7 @@ step_benches() {
     xz --decompress --stdout "${etcd[0]}" | install /dev/stdin "$target/tools/etcd"
   fi
   command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
-  command -v kvrocks >/dev/null || leave_out "the benchmarks of Kvrocks, which is not installed"
+  need_conda_package kvrocks 2.14
   cargo build --locked --all-targets
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
   cargo test --locked --bench core
