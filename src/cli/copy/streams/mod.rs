@@ -134,7 +134,7 @@ impl Transfer {
         first_error(self.target.call(writer.finish(&stream, &groups)).await?.into_iter())?;
         for group in groups.iter().filter(|group| self.source_is_node && group.awaits_late_entries()) {
             let what = format!("deliveries to the group '{}' of {}", escaped_bytes(&group.name), self.key_name(key));
-            self.progress.leave_out(&what, "it has not read some entries below its last delivered id")?;
+            self.progress.leave_out(&what, "its lag suggests unread entries below its last delivered id")?;
         }
         Ok(())
     }

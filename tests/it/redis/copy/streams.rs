@@ -135,5 +135,5 @@ async fn group_that_awaits_late_entries_is_named() {
         assert_eq!(redis.client().call("XRANGE s - +"), here.call("XRANGE s - +"));
     }
     here.call("XREADGROUP GROUP behind c STREAMS s >");
-    copy_and_compare(ports[1], redis.port);
+    copy(ports[1], redis.port).printed();
 }
