@@ -37,6 +37,7 @@ class JobQueue(NamedTuple):
     # The keys with jobs that wait or are reserved.
     keys: list[str]
     settings: str = ""
+    workers: int = WORKERS
 
 
 QUEUES = {
@@ -61,6 +62,8 @@ QUEUES = {
         apps_python(),
         [apps_python(), "rq_jobs.py"],
         ["rq:queue:default", "rq:queue:default:intermediate", "rq:wip:default", "rq:failed:default"],
+        # A worker needs about 20 round trips for a job.
+        workers=8,
     ),
 }
 
@@ -83,7 +86,7 @@ class Site:
         self.node = node
         self.directory = stack.enter_context(installed_with(queue.settings, queue.file))
         (self.directory / "runs").touch()
-        names = [f"worker{number}@{node.redis_port}" for number in range(WORKERS)]
+        names = [f"worker{number}@{node.redis_port}" for number in range(queue.workers)]
         self.workers = [self.start([word.format(name=name) for word in queue.worker]) for name in names]
 
     def start(self, command: list[str]) -> subprocess.Popen[str]:
@@ -92,7 +95,7 @@ class Site:
         return self.stack.enter_context(program)
 
     def is_idle(self) -> bool | None:
-        return f"blocked_clients:{WORKERS}" in ask(self.node, "INFO", "clients").split() or None
+        return f"blocked_clients:{len(self.workers)}" in ask(self.node, "INFO", "clients").split() or None
 
     def runs(self) -> list[str]:
         return (self.directory / "runs").read_text().split()
