@@ -132,19 +132,7 @@ mod tests {
     fn received(counter: u64, bytes: usize) -> ReceivedOp {
         let value = "v".repeat(bytes - 1);
         let entries = vec![Entry::new("k".into(), Some(value.as_str().into()), vec![])];
-        let (parents, deps, hlc) = (vec![], vec![], Hlc(counter));
-        let op = Op {
-            dot: ORIGIN.dot(counter),
-            parents,
-            deps,
-            hlc,
-            entries,
-            trace: None,
-            idempotency_key: None,
-            request: None,
-            publication: None,
-            is_ordered: false,
-        };
+        let op = Op::new(ORIGIN.dot(counter), Hlc(counter), entries);
         ReceivedOp { op: Arc::new(op), from: NodeId(0), at: Now { mono: MonoMs(0), wall: WallMs(0) } }
     }
 

@@ -53,18 +53,7 @@ impl Node {
         });
         let entries = entries.collect();
         let hlc = Hlc(self.checkpoint.hlc.0 + 1);
-        self.deliver(Arc::new(Op {
-            dot,
-            parents,
-            deps: vec![],
-            hlc,
-            entries,
-            trace: None,
-            idempotency_key: None,
-            request: None,
-            publication: None,
-            is_ordered: false,
-        }))
+        self.deliver(Arc::new(Op { parents, ..Op::new(dot, hlc, entries) }))
     }
 
     fn deliver(&mut self, op: Arc<Op>) -> Append {

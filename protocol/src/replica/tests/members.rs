@@ -34,18 +34,7 @@ fn replica(peers: Vec<Option<NodeId>>) -> Replica {
 fn op(node: u32) -> Arc<Op> {
     let entries = vec![Entry::new("key".into(), Some("value".into()), vec![])];
     let dot = Origin::new(NodeId(node), Incarnation(1)).dot(1);
-    Arc::new(Op {
-        dot,
-        parents: vec![],
-        deps: vec![],
-        hlc: Hlc(1),
-        entries,
-        trace: None,
-        idempotency_key: None,
-        request: None,
-        publication: None,
-        is_ordered: false,
-    })
+    Arc::new(Op::new(dot, Hlc(1), entries))
 }
 
 /// Pushes as `sender` at time `at`, with an op of `origin` or none.
