@@ -6,6 +6,7 @@
 //! nobody else. Must not import `http` or `replication`, and knows nothing of keys or ops.
 
 mod close_unread;
+mod express;
 mod files;
 mod http;
 mod local;
@@ -34,6 +35,7 @@ use self::refusal::refuse;
 use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
 use crate::security::tls::Acceptor;
+pub use express::ExpressLane;
 pub use files::raise_open_files;
 pub use http::serve;
 pub use local::LocalFilter;
@@ -60,6 +62,7 @@ pub struct ListenOptions {
     pub stop_grace: Duration,
     /// The threads that serve the connections; without them, the runtime that calls [`serve_protocol`].
     pub workers: Option<Arc<Workers>>,
+    pub express: Option<ExpressLane>,
     /// Accepts connections on these addresses of this machine only.
     pub only_local: Option<LocalFilter>,
     /// Provides the TLS configuration; without it, connections are not encrypted.
@@ -77,6 +80,7 @@ impl Default for ListenOptions {
             write_timeout: Duration::from_secs(60),
             stop_grace: Duration::from_secs(3),
             workers: None,
+            express: None,
             only_local: None,
             tls: None,
             metrics: ListenerMetrics::default(),
@@ -149,19 +153,10 @@ pub async fn serve_protocol<P: WireProtocol>(
         };
         if connections.len() < options.max_connections {
             let server = server.clone();
-            match &options.workers {
-                None => connections.spawn(server.connection(stream)),
-                Some(workers) => {
-                    let Ok(stream) = stream.into_std() else { continue };
-                    let connection = async move {
-                        // This fails if there is no file descriptor left to wait with; then the connection is lost.
-                        if let Ok(stream) = TcpStream::from_std(stream) {
-                            server.connection(stream).await;
-                        }
-                    };
-                    connections.spawn_on(connection, workers.next())
-                }
-            };
+            match &options.express {
+                None => server.spawn(stream, options.workers.as_deref(), &mut connections),
+                Some(lane) => drop(connections.spawn(server.sort(stream, lane.clone()))),
+            }
         } else {
             options.metrics.refused.inc();
             // A refusal over TLS would cost more than serving other connections.
@@ -192,6 +187,31 @@ struct Server<P> {
 }
 
 impl<P: WireProtocol> Server<P> {
+    fn spawn(self, stream: TcpStream, workers: Option<&Workers>, tasks: &mut JoinSet<()>) {
+        let Some(workers) = workers else { return drop(tasks.spawn(self.connection(stream))) };
+        let Ok(stream) = stream.into_std() else { return };
+        let connection = async move {
+            // This fails if there is no file descriptor left to wait with; then the connection is lost.
+            if let Ok(stream) = TcpStream::from_std(stream) {
+                self.connection(stream).await;
+            }
+        };
+        tasks.spawn_on(connection, workers.next());
+    }
+
+    /// Serves a connection in the express lane or on an ordinary thread.
+    async fn sort(mut self, stream: TcpStream, lane: ExpressLane) {
+        let is_express = tokio::select! {
+            is_express = lane.takes(&stream) => is_express,
+            _ = self.stopping.wait_for(|stop| *stop) => false,
+        };
+        let workers = if is_express { Some(lane.workers) } else { self.options.workers.clone() };
+        // If the listener cuts this task, the set ends the connection.
+        let mut task = JoinSet::new();
+        self.spawn(stream, workers.as_deref(), &mut task);
+        task.join_next().await;
+    }
+
     async fn connection(mut self, stream: TcpStream) {
         if let Some(only) = &self.options.only_local
             && !only.allows(&stream).await

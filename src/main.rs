@@ -15,7 +15,7 @@ use std::time::Duration;
 use causeway::cli;
 use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
 use causeway::http::{self, HttpOptions};
-use causeway::listen::Workers;
+use causeway::listen::{ExpressLane, Workers};
 use causeway::node::{self, AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics};
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
@@ -166,10 +166,12 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
-    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), ..sender_options(&config) };
+    let roles = running.handle.role_report().takes_part().then(start_role_lane).transpose()?;
+    let role_runtime = roles.as_ref().and_then(|lane| lane.workers.runtimes().next());
+    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
     let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     let (stop, _) = watch::channel(false);
-    let workers = Workers::start(available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
+    let workers = Workers::start("serve", available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
     let endpoint = EndpointOptions {
@@ -188,10 +190,16 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     };
     let parts =
         ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
-    let servers = serve(&config, listeners, parts);
+    let servers = serve(&config, listeners, parts, roles.as_ref());
     start.in_scope(|| banner(&config));
     drop(start);
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
+}
+
+/// Starts the thread that asks for role reports and gives them. If these waited behind clients, a busy node would seem cut off.
+fn start_role_lane() -> Result<ExpressLane, StartError> {
+    let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
+    Ok(ExpressLane { mark: replication::ROLE_MARK, workers: workers.into() })
 }
 
 /// Waits for a signal, then stops the node. Returns whether all work in progress was finished.

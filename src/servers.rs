@@ -8,7 +8,7 @@ use causeway::budget::Budget;
 use causeway::config::{Config, PeerListen};
 use causeway::console;
 use causeway::http::{self, HttpOptions};
-use causeway::listen::{self, ListenOptions, ListenerEnd, LocalFilter, Workers};
+use causeway::listen::{self, ExpressLane, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway::node::NodeHandle;
 use causeway::observability::metrics::watches::{self, LimitWatch};
 use causeway::redis::scripts::ScriptLimits;
@@ -87,7 +87,12 @@ pub(super) struct ServerParts<'a> {
     pub(super) workers: &'a Arc<Workers>,
 }
 
-pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -> Vec<ListenerTask> {
+pub(super) fn serve(
+    config: &Config,
+    listeners: Listeners,
+    parts: ServerParts,
+    roles: Option<&ExpressLane>,
+) -> Vec<ListenerTask> {
     let ServerParts { node, registry, mut api, endpoint, tls, stop, workers } = parts;
     let [bodies, redis_bodies] = port_budgets(config, config.max_bodies_bytes, api.limits.largest_request_bytes());
     let [answers, redis_answers] = port_budgets(config, config.max_answers_bytes, 0);
@@ -113,10 +118,16 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
         async move { drop(stopping.wait_for(|stop| *stop).await) }
     };
     let mut servers = Vec::new();
+    // It belongs to the port that peers use.
+    let mut express = roles.cloned();
     match listeners.peers {
         None => clients = clients.merge(peers),
         Some((listener, only_local)) => {
-            let options = ListenOptions { only_local, ..options("peers", tls.peers(), http_connections) };
+            let options = ListenOptions {
+                only_local,
+                express: express.take(),
+                ..options("peers", tls.peers(), http_connections)
+            };
             servers.push(tokio::spawn(listen::serve(listener, peers, options, shutdown())));
         }
     }
@@ -138,7 +149,7 @@ pub(super) fn serve(config: &Config, listeners: Listeners, parts: ServerParts) -
         let serving = listen::serve_protocol(listener, server, options, shutdown());
         servers.push(tokio::spawn(node.clone().start_counting_keys().then(|()| serving)));
     }
-    let options = options("clients", tls.clients(), http_connections);
+    let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
     servers.push(tokio::spawn(listen::serve(listeners.clients, clients, options, shutdown())));
     // This task ends with the runtime.
     tokio::spawn(watches::watch(limits, node.clone()));

@@ -70,7 +70,7 @@ async fn stop_finishes_open_requests_and_refuses_new_ones() {
 }
 
 fn some_workers() -> Option<Arc<Workers>> {
-    Some(Arc::new(Workers::start(2, || async {}).unwrap()))
+    Some(Arc::new(Workers::start("serve", 2, || async {}).unwrap()))
 }
 
 async fn stop_while_a_request_is_under_way(workers: Option<Arc<Workers>>) {
@@ -177,7 +177,7 @@ fn side_task_runs_before_most_connection_tasks() {
             *before.lock().unwrap() = Some(done.load(Ordering::SeqCst));
         }
     };
-    let workers = Workers::start(1, beside).unwrap();
+    let workers = Workers::start("serve", 1, beside).unwrap();
     let (hold, held) = mpsc::channel::<()>();
     let (ended, end) = mpsc::channel();
     let runtime = workers.next();

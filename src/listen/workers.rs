@@ -33,10 +33,11 @@ struct Worker {
 impl Workers {
     /// Starts this many threads, but at least one. Each also runs the task that `background` returns.
     pub fn start<F: Future<Output = ()> + Send + 'static>(
+        name: &str,
         count: usize,
         background: impl Fn() -> F,
     ) -> io::Result<Self> {
-        let worker = |index| Worker::start(&format!("serve-{index}"), background());
+        let worker = |index| Worker::start(&format!("{name}-{index}"), background());
         let workers = (0..count.max(1)).map(worker).collect::<Result<_, _>>()?;
         Ok(Self { workers, next: AtomicUsize::new(0) })
     }

@@ -15,11 +15,18 @@ pub(super) struct Connector {
     resolver: SystemResolver,
     connect_timeout: Duration,
     tls: ActiveTls,
+    mark: Option<&'static str>,
 }
 
 impl Connector {
     pub(super) fn new(connect_timeout: Duration, tls: ActiveTls) -> Self {
-        Self { resolver: SystemResolver::new(), connect_timeout, tls }
+        Self { resolver: SystemResolver::new(), connect_timeout, tls, mark: None }
+    }
+
+    /// Returns a connector whose connections have a text in their first packet: as the user agent, or as a protocol that
+    /// the TLS handshake offers.
+    pub(super) fn marking(&self, mark: &'static str) -> Self {
+        Self { mark: Some(mark), ..self.clone() }
     }
 
     /// The TLS settings for the next connection: the same allocation until they change.
@@ -34,8 +41,14 @@ impl Connector {
 
     /// A client for the peer at this address.
     pub(super) fn client(&self, url: &str, tls: &ClientConfig) -> ClientBuilder {
-        Client::builder()
-            .tls_backend_preconfigured(tls.clone())
+        let mut builder = Client::builder();
+        let mut tls = tls.clone();
+        if let Some(mark) = self.mark {
+            builder = builder.user_agent(mark);
+            tls.alpn_protocols.push(mark.into());
+        }
+        builder
+            .tls_backend_preconfigured(tls)
             .connect_timeout(self.timeout(url))
             .dns_resolver(self.resolver.clone())
             .http1_only()

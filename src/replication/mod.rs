@@ -34,6 +34,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -61,6 +62,9 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 
 /// The path of the call that asks for a role report.
 pub const ROLE_CALL: &str = "/replication/v1/role";
+
+/// The first packet of a connection for role reports has this text, so that the peer can serve it apart from its clients.
+pub const ROLE_MARK: &str = "causeway-roles";
 
 /// The path of the call that carries a bundle of commands to the primary.
 pub const COMMANDS_CALL: &str = "/replication/v1/commands";
@@ -92,6 +96,8 @@ pub struct SenderOptions {
     pub keys: SharedKeyring,
     /// The certificates for `https://`: those to trust, and the one to show.
     pub tls: ActiveTls,
+    /// Where the node asks for role reports; by default, beside the senders.
+    pub role_runtime: Option<Handle>,
 }
 
 impl Default for SenderOptions {
@@ -107,6 +113,7 @@ impl Default for SenderOptions {
             state_bytes_per_second: NonZeroU64::new(64 << 20),
             keys: SharedKeyring::default(),
             tls: ActiveTls::default(),
+            role_runtime: None,
         }
     }
 }
@@ -135,11 +142,13 @@ pub fn spawn(
         senders.spawn(forwarding::keep_sending(errands, transport, handle.clone()));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
-        let transport = || Transport::new(&url, &options, calls(), connector.clone());
+        let transport = |connector| Transport::new(&url, &options, calls(), connector);
         if handle.role_report().takes_part() {
-            senders.spawn(roles::keep_asking(LinkId(index), transport(), handle.clone()));
+            let asking = roles::keep_asking(LinkId(index), transport(connector.marking(ROLE_MARK)), handle.clone());
+            senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));
         }
-        let sender = Sender::new(LinkId(index), url.clone(), transport(), handle.clone(), observer.clone(), &options);
+        let transport = transport(connector.clone());
+        let sender = Sender::new(LinkId(index), url.clone(), transport, handle.clone(), observer.clone(), &options);
         senders.spawn(sender.run(orders));
     }
     senders

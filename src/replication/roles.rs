@@ -1,5 +1,5 @@
-//! Role reports between peers. They have a connection of their own and don't wait for the disk, so load does not move
-//! the primary.
+//! Role reports between peers. They have a connection and a thread of their own, and don't wait for the disk. So load does not
+//! move the primary.
 
 use std::time::{Duration, Instant};
 
