@@ -46,7 +46,7 @@ mod waiters;
 mod waiting;
 mod writers;
 
-pub use crate::format::role::{ClientAddress, OrderedSettings, SentinelDemand, Tenure};
+pub use crate::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use crate::roles::{Directory, ListedPeer};
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use boots::BootId;

@@ -16,7 +16,7 @@ use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::turn::{SHORT_STEPS, Turn, TurnPermits};
 use crate::causality::Dot;
-use crate::node::{KeyReader, OrderedSettings, Tenure};
+use crate::node::{KeyReader, OrderedSettings};
 use crate::replica::Write;
 use crate::types::key_name::database_of;
 use crate::types::{KeyStates, Keyspace};
@@ -33,8 +33,8 @@ pub(super) struct CommandBatch {
     pub(super) permits: TurnPermits,
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<CommandError>,
-    /// Set if it runs at the primary, as an ordered write.
-    pub(super) tenure: Option<Tenure>,
+    /// Whether it runs at the primary, as an ordered write.
+    pub(super) is_ordered: bool,
     /// Whether it may leave a step half done. The batches of other clients must not wait for the rest.
     pub(super) may_take_parts: bool,
 }
@@ -133,11 +133,12 @@ impl CommandBatch {
     }
 
     fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, Write), Setback> {
-        let Self { server, steps, range, session, reply_memory, permits, write_refusal, tenure, may_take_parts } = self;
+        let Self { server, steps, range, session, reply_memory, permits, write_refusal, is_ordered, may_take_parts } =
+            self;
         let limits = &server.options.limits;
         let mut turn = Turn::new(&server.turns, limits, &permits);
         turn.write_refusal = write_refusal;
-        turn.queues_waiters = tenure.is_none();
+        turn.queues_waiters = !is_ordered;
         let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(reader.op().unwrap_or_default());
         let mut runner = StepRunner {
             server: &server,
@@ -148,7 +149,7 @@ impl CommandBatch {
             reply_memory,
             stats: BatchStats::new(&server.stats),
             turn: &turn,
-            guards_order: tenure.is_none() && server.forwarding.is_on(),
+            guards_order: !is_ordered && server.forwarding.is_on(),
             finished: 0,
         };
         // On a writer thread, a panic would end the node.
@@ -163,7 +164,7 @@ impl CommandBatch {
         stats.finish();
         let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
         write.is_ordered =
-            tenure.is_some() && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
+            is_ordered && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
         Ok((BatchRun { result, permits, last_step }, write))
     }

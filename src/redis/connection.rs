@@ -290,7 +290,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                 }
             },
         };
-        let outcome = Box::pin(forwarding::execute(server, &executor.steps[ordered], &mut submission, closing)).await?;
+        let steps = executor.window.of(&executor.steps[ordered]);
+        let outcome = Box::pin(forwarding::execute(server, steps, &mut submission, closing)).await?;
+        executor.window.adapt(steps.len(), &outcome);
         telemetry.end(&outcome);
         Ok(outcome)
     }
@@ -307,7 +309,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             Outcome::Done(result) => result,
             Outcome::Refused { steps, error } => return Ok(self.refuse(&executor.steps[first..][..steps], error)),
             // After a lost connection, libraries would repeat the earlier writes of the pipeline.
-            Outcome::Abandoned if self.writes == PipelineWrites::Ran => {
+            Outcome::Abandoned if self.writes == PipelineWrites::Ran && !self.socket.has_ended => {
                 return Ok(self.refuse(&executor.steps[first..=first], CLOSING));
             }
             Outcome::Abandoned | Outcome::InDoubt | Outcome::Lacks(_) => {

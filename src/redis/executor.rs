@@ -15,12 +15,12 @@ use super::batch::{self, BatchResult, BatchRun, CommandBatch, Setback, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, Need, Reach, Result};
+use super::forwarding::StepWindow;
 use super::memory::ReplyMemory;
 use super::pipeline::Step;
 use super::slow_log::SlowLog;
 use super::socket::Socket;
 use super::turn::TurnPermits;
-use crate::node::Tenure;
 use crate::replica::TraceContext;
 use crate::security::auth::Scope;
 
@@ -44,7 +44,6 @@ pub(super) enum Outcome {
 /// How a batch runs at the primary.
 #[derive(Clone, Copy)]
 pub(super) struct OrderedTerms {
-    pub(super) tenure: Tenure,
     /// The room that the client's node has for the replies.
     pub(super) reply_bytes: usize,
     /// If not, the batches of other clients wait for this one, so it must not queue for a turn.
@@ -74,7 +73,9 @@ struct Plan {
     is_long: bool,
     is_large: bool,
     has_had_second_chance: bool,
-    ordered: Option<OrderedTerms>,
+    is_ordered: bool,
+    /// Whether the batches of other clients wait for this one.
+    shares_bundle: bool,
 }
 
 /// Runs the steps that a connection has parsed together.
@@ -83,6 +84,7 @@ pub(super) struct Executor<'a> {
     pub(super) steps: Arc<Vec<Step>>,
     /// The steps before this one run singly, so that a refusal of their batch hits only those that it is about.
     singly_until: usize,
+    pub(super) window: StepWindow,
 }
 
 /// What the executor needs of a connection.
@@ -96,7 +98,7 @@ pub(super) struct Submission<'c, 'a, S> {
 
 impl<'a> Executor<'a> {
     pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>) -> Self {
-        Self { server, steps: steps.into(), singly_until: 0 }
+        Self { server, steps: steps.into(), singly_until: 0, window: StepWindow::default() }
     }
 
     /// Returns the steps that can be one batch.
@@ -137,7 +139,7 @@ impl<'a> Executor<'a> {
         session: &ClientSession,
         terms: OrderedTerms,
     ) -> Outcome {
-        let mut plan = Plan { range, ordered: Some(terms), ..Plan::default() };
+        let mut plan = Plan { range, is_ordered: true, shares_bundle: !terms.is_alone, ..Plan::default() };
         loop {
             let attempt = self.attempt(&plan, session, ReplyMemory::prepaid(terms.reply_bytes), terms.trace).await;
             if let Some(outcome) = self.conclude(attempt, &mut plan, session) {
@@ -166,7 +168,8 @@ impl<'a> Executor<'a> {
             Err(Setback::Refusal(error)) if error.reach == Reach::Batch && plan.range.len() > 1 => {
                 self.singly_until = plan.range.end;
                 let range = self.batch_at(plan.range.start, session);
-                *plan = Plan { range, ordered: plan.ordered, ..Plan::default() };
+                *plan =
+                    Plan { range, is_ordered: plan.is_ordered, shares_bundle: plan.shares_bundle, ..Plan::default() };
             }
             Err(Setback::Refusal(error)) => return Some(Outcome::Refused { steps: plan.range.len(), error }),
         }
@@ -243,8 +246,8 @@ impl<'a> Executor<'a> {
             reply_memory,
             permits,
             write_refusal,
-            tenure: plan.ordered.map(|terms| terms.tenure),
-            may_take_parts: plan.ordered.is_none_or(|terms| terms.is_alone),
+            is_ordered: plan.is_ordered,
+            may_take_parts: !plan.shares_bundle,
         };
         let result = match place {
             Place::Here => Some(batch.read(counts_keys)),

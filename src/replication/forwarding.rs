@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::failure::PushFailure;
 use super::transport::Transport;
-use crate::format::forwarding::{Bundle, BundleAnswer, ForwardedBatch};
+use crate::format::forwarding::{Bundle, BundleAnswer};
 use crate::node::{Errand, NodeHandle};
 
 /// How many shared bundles are under way at most, and how much later each lets the next one leave.
@@ -53,12 +53,11 @@ pub(super) async fn keep_sending(mut errands: mpsc::Receiver<Errand>, transport:
         let (mut bundle, mut bytes) = (Vec::new(), 0);
         let mut next = Some(first);
         while let Some(errand) = next {
-            let size = errand.batch().map_or(0, ForwardedBatch::size);
-            if errand.batch().is_some_and(|batch| batch.is_alone) {
-                alone.spawn(courier.clone().send_alone(errand, size));
+            if errand.is_alone() {
+                alone.spawn(courier.clone().send_alone(errand));
             } else {
+                bytes += errand.size();
                 bundle.push(errand);
-                bytes += size;
             }
             next = if bytes < FULL_BYTES { errands.try_recv().ok() } else { None };
         }
@@ -68,9 +67,12 @@ pub(super) async fn keep_sending(mut errands: mpsc::Receiver<Errand>, transport:
 }
 
 impl Courier {
-    async fn send_alone(self: Arc<Self>, errand: Errand, bytes: usize) {
-        let _places = self.places.acquire_many(bytes.div_ceil(PLACE_BYTES).min(PLACES) as u32).await;
-        self.clone().send(vec![errand]).await;
+    async fn send_alone(self: Arc<Self>, mut errand: Errand) {
+        let places = errand.size().div_ceil(PLACE_BYTES).min(PLACES) as u32;
+        tokio::select! {
+            _places = self.places.acquire_many(places) => self.clone().send(vec![errand]).await,
+            () = errand.until_unwanted() => {}
+        }
     }
 
     async fn send(self: Arc<Self>, errands: Vec<Errand>) {

@@ -1,8 +1,10 @@
 //! Both ends of a [`Bundle`]: the node that sends its errands, and the primary or the witness that answers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -22,14 +24,42 @@ pub struct Errand {
 
 pub(super) enum ErrandKind {
     /// If the sender is dropped, the batch is in doubt.
-    Batch(Box<ForwardedBatch>, oneshot::Sender<BatchOutcome>),
+    Batch(Arc<QueuedBatch>, oneshot::Sender<BatchOutcome>),
     /// If the sender is dropped, the peer has not confirmed.
     Witness(oneshot::Sender<()>),
 }
 
+/// A batch that waits for a bundle. Either the bundle takes it, or its write takes it back.
+pub(super) struct QueuedBatch {
+    batch: Mutex<Option<ForwardedBatch>>,
+    size: usize,
+    is_alone: bool,
+}
+
+impl QueuedBatch {
+    pub(super) fn new(batch: ForwardedBatch) -> Self {
+        Self { size: batch.size(), is_alone: batch.is_alone, batch: Mutex::new(Some(batch)) }
+    }
+
+    pub(super) fn take(&self) -> Option<ForwardedBatch> {
+        self.batch.lock().take()
+    }
+}
+
 impl Errand {
-    pub fn batch(&self) -> Option<&ForwardedBatch> {
-        if let ErrandKind::Batch(batch, _) = &self.kind { Some(batch) } else { None }
+    pub fn size(&self) -> usize {
+        if let ErrandKind::Batch(batch, _) = &self.kind { batch.size } else { 0 }
+    }
+
+    pub fn is_alone(&self) -> bool {
+        matches!(&self.kind, ErrandKind::Batch(batch, _) if batch.is_alone)
+    }
+
+    pub async fn until_unwanted(&mut self) {
+        match &mut self.kind {
+            ErrandKind::Batch(_, reply) => reply.closed().await,
+            ErrandKind::Witness(reply) => reply.closed().await,
+        }
     }
 }
 
@@ -47,7 +77,8 @@ impl NodeHandle {
             match kind {
                 ErrandKind::Batch(_, reply) if Some(ticket) != present => drop(reply.send(BatchOutcome::Declined)),
                 ErrandKind::Batch(batch, reply) if !reply.is_closed() => {
-                    batches.push(*batch);
+                    let Some(batch) = batch.take() else { continue };
+                    batches.push(batch);
                     replies.push(reply);
                 }
                 ErrandKind::Witness(reply) if Some(ticket) == present && !reply.is_closed() => {

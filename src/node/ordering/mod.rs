@@ -7,7 +7,7 @@
 
 mod bundles;
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -20,12 +20,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{NodeHandle, SubmitError};
 use crate::causality::VersionVector;
 use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
-use crate::format::role::{OrderedSettings, Tenure};
+use crate::format::role::OrderedSettings;
 use crate::replica::{LinkId, LinkView, View};
 use crate::roles::{ReplyVerdict, Route, Standing, WriteTicket};
 use crate::types::MinProtocol;
 pub use bundles::Errand;
-use bundles::ErrandKind;
+use bundles::{ErrandKind, QueuedBatch};
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -41,11 +41,7 @@ const MAX_ERRANDS: usize = 1_024;
 /// Runs batches at the primary.
 pub trait BatchRunner: Send + Sync {
     /// Returns when all that the batch has read or written is durable.
-    fn run(
-        self: Arc<Self>,
-        batch: ForwardedBatch,
-        tenure: Tenure,
-    ) -> Pin<Box<dyn Future<Output = BatchOutcome> + Send>>;
+    fn run(self: Arc<Self>, batch: ForwardedBatch) -> Pin<Box<dyn Future<Output = BatchOutcome> + Send>>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -187,13 +183,10 @@ impl OrderedWrite<'_> {
     }
 
     /// Runs a batch at the primary, and waits until the client may have the replies.
-    pub async fn run(self, batch: ForwardedBatch) -> BatchOutcome {
+    /// If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
+    pub async fn run(self, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
         let outcome = match self.primary {
-            Some(link) => {
-                let (reply, outcome) = oneshot::channel();
-                self.send(link, ErrandKind::Batch(Box::new(batch), reply)).await;
-                outcome.await.unwrap_or(BatchOutcome::InDoubt)
-            }
+            Some(link) => self.forward(link, batch, unwanted).await,
             None => {
                 let outcome = self.run_here(batch).await;
                 if outcome.has_replies() && !self.until_witnessed().await { BatchOutcome::InDoubt } else { outcome }
@@ -206,9 +199,23 @@ impl OrderedWrite<'_> {
         outcome
     }
 
+    async fn forward(&self, link: LinkId, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
+        let queued = Arc::new(QueuedBatch::new(batch));
+        let mut outcome = pin!(async {
+            let (reply, outcome) = oneshot::channel();
+            self.send(link, ErrandKind::Batch(queued.clone(), reply)).await;
+            outcome.await.unwrap_or(BatchOutcome::InDoubt)
+        });
+        tokio::select! {
+            biased;
+            () = unwanted => if queued.take().is_some() { BatchOutcome::Declined } else { outcome.await },
+            outcome = &mut outcome => outcome,
+        }
+    }
+
     async fn run_here(&self, batch: ForwardedBatch) -> BatchOutcome {
         match self.node.shared.ordering.runner.get().and_then(Weak::upgrade) {
-            Some(runner) => runner.run(batch, self.ticket.tenure).await,
+            Some(runner) => runner.run(batch).await,
             None => BatchOutcome::Declined,
         }
     }

@@ -36,6 +36,7 @@ mod table;
 mod transactions;
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use self::key_positions::KeyPositions;
 use super::call::Call;
@@ -201,6 +202,17 @@ impl CommandSpec {
     /// Whether the command may change a key.
     pub(super) fn writes_keys(&self) -> bool {
         self.access.writes() && self.group != Group::Messages
+    }
+
+    /// Returns how long the command may block; `None` if it never does, or its timeout is invalid. The words begin with its name.
+    pub(super) fn timeout(&self, mut words: Words) -> Option<Duration> {
+        match self.name {
+            "blpop" | "brpop" | "blmove" | "brpoplpush" | "bzpopmin" | "bzpopmax" => {
+                blocking::timeout(words.last()?).ok()
+            }
+            "blmpop" | "bzmpop" => blocking::timeout(words.nth(1)?).ok(),
+            _ => None,
+        }
     }
 
     /// Whether the reply is about the node that runs the command.

@@ -3,6 +3,7 @@
 //! The cache of the client's node decides which scripts exist, as for a local database. So that node learns the script of
 //! each `EVAL`, and gives the primary the texts that it lacks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey};
@@ -31,60 +32,87 @@ pub(super) fn script_of(command: &Invocation) -> Option<ScriptMention<'_>> {
     }
 }
 
-/// Returns a batch without a trace, and without room for replies. `lacking` names the scripts that the primary has asked for.
-pub(super) async fn encode(
-    server: &ServerState,
-    steps: &[Step],
-    session: &ClientSession,
-    lacking: &[ByteVec],
-) -> ForwardedBatch {
-    let mut encoded = Vec::with_capacity(steps.len());
-    for step in steps {
-        encoded.push(match step {
-            Step::Command(command) => ForwardedStep::Command(encode_command(server, command, session).await),
-            Step::Exec(Ok(queued)) => {
-                let mut commands = Vec::with_capacity(queued.len());
-                for command in queued {
-                    commands.push(encode_command(server, command, session).await);
-                }
-                ForwardedStep::Exec(commands)
-            }
-            Step::Queued => ForwardedStep::Queued,
-            Step::Exec(Err(_)) | Step::Fail(_) => break,
-        });
-    }
-    let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
-    let watched = session.watched.iter().filter(|_| has_transaction).flat_map(|watched| &watched.keys);
-    let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
-    ForwardedBatch {
-        steps: encoded,
-        database: session.database as u8,
-        speaks_resp3: session.resp == Resp::Three,
-        rights: session.grant.as_deref().map(rights_of),
-        watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
-        scripts: scripts.map(|source| source.into_vec().into()).collect(),
-        wants_debugger: session.wants_debugger,
-        reply_bytes: 0,
-        is_alone: false,
-        trace: None,
-    }
+/// Steps whose scripts this node has learned. That can take long, so it comes before the write is open, and only once.
+pub(super) struct OutgoingSteps<'a> {
+    server: &'a ServerState,
+    steps: &'a [Step],
+    session: &'a ClientSession,
+    /// The numbers of the commands that name an unknown script. A later command may have loaded it.
+    without_script: BTreeSet<usize>,
 }
 
-async fn encode_command(server: &ServerState, command: &Invocation, session: &ClientSession) -> ByteVec {
-    match script_of(command).filter(|_| session.has(Scope::Read) || session.has(Scope::Write)) {
-        Some(ScriptMention::Evaluated(source)) => scripts::learn(server, source, false).await,
-        Some(ScriptMention::Loaded(source)) => scripts::learn(server, source, true).await,
-        Some(ScriptMention::Sha(sha)) if server.scripts.cache.find(sha).is_none() => {
-            // No script has an empty name, so the primary answers `NOSCRIPT`.
-            let mut unknown = RawCommand::default();
-            for (index, word) in command.raw.words().enumerate() {
-                unknown.push_word(if index == 1 { b"" } else { word });
+impl<'a> OutgoingSteps<'a> {
+    pub(super) async fn new(server: &'a ServerState, steps: &'a [Step], session: &'a ClientSession) -> Self {
+        let mut outgoing = Self { server, steps, session, without_script: BTreeSet::new() };
+        for (number, command) in steps.iter().flat_map(Step::commands).enumerate() {
+            match outgoing.allowed_script(command) {
+                Some(ScriptMention::Evaluated(source)) => scripts::learn(server, source, false).await,
+                Some(ScriptMention::Loaded(source)) => scripts::learn(server, source, true).await,
+                Some(ScriptMention::Sha(_)) if outgoing.lacks_script(command) => {
+                    _ = outgoing.without_script.insert(number)
+                }
+                Some(ScriptMention::Sha(_)) | None => {}
             }
-            return unknown.bytes().to_vec().into();
         }
-        Some(ScriptMention::Sha(_)) | None => {}
+        outgoing
     }
-    command.raw.bytes().to_vec().into()
+
+    fn allowed_script<'c>(&self, command: &'c Invocation) -> Option<ScriptMention<'c>> {
+        script_of(command).filter(|_| self.session.has(Scope::Read) || self.session.has(Scope::Write))
+    }
+
+    fn lacks_script(&self, command: &Invocation) -> bool {
+        let Some(ScriptMention::Sha(sha)) = self.allowed_script(command) else { return false };
+        self.server.scripts.cache.find(sha).is_none()
+    }
+
+    /// Returns a batch without a trace, and without room for replies. `lacking` names the scripts that the primary has asked for.
+    pub(super) fn encode(&self, lacking: &[ByteVec]) -> ForwardedBatch {
+        let Self { server, steps, session, .. } = self;
+        let mut encoded = Vec::with_capacity(steps.len());
+        let mut number = 0;
+        for step in *steps {
+            encoded.push(match step {
+                Step::Command(command) => ForwardedStep::Command(self.encode_command(command, number)),
+                Step::Exec(Ok(queued)) => {
+                    let commands =
+                        queued.iter().zip(number..).map(|(command, number)| self.encode_command(command, number));
+                    ForwardedStep::Exec(commands.collect())
+                }
+                Step::Queued => ForwardedStep::Queued,
+                Step::Exec(Err(_)) | Step::Fail(_) => break,
+            });
+            number += step.commands().len();
+        }
+        let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
+        let watched = session.watched.iter().filter(|_| has_transaction).flat_map(|watched| &watched.keys);
+        let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
+        ForwardedBatch {
+            steps: encoded,
+            database: session.database as u8,
+            speaks_resp3: session.resp == Resp::Three,
+            rights: session.grant.as_deref().map(rights_of),
+            watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
+            scripts: scripts.map(|source| source.into_vec().into()).collect(),
+            wants_debugger: session.wants_debugger,
+            reply_bytes: 0,
+            is_alone: false,
+            trace: None,
+        }
+    }
+
+    fn encode_command(&self, command: &Invocation, number: usize) -> ByteVec {
+        // Another client may have flushed the script meanwhile.
+        if !self.without_script.contains(&number) && !self.lacks_script(command) {
+            return command.raw.bytes().to_vec().into();
+        }
+        // No script has an empty name, so the primary answers `NOSCRIPT`.
+        let mut unknown = RawCommand::default();
+        for (index, word) in command.raw.words().enumerate() {
+            unknown.push_word(if index == 1 { b"" } else { word });
+        }
+        unknown.bytes().to_vec().into()
+    }
 }
 
 fn rights_of(grant: &Grant) -> ForwardedRights {

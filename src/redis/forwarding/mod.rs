@@ -11,17 +11,22 @@
 
 mod blocking;
 mod message;
+mod patience;
 mod primary;
 
 use std::io;
 use std::ops::Range;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use prometheus::{IntCounter, IntCounterVec};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
+use tokio::task::coop::unconstrained;
 
+use self::message::OutgoingSteps;
+use self::patience::WritePatience;
 use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, Unfinished};
@@ -32,7 +37,7 @@ use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
 use super::socket::Socket;
-use crate::format::forwarding::{BatchOutcome, BatchReplies};
+use crate::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
 use crate::node::{NodeHandle, OrderRefusal, OrderedSettings, OrderedWrite};
 
 /// Every batch has room for replies of this size.
@@ -72,6 +77,24 @@ pub(super) enum BatchPart {
     Ordered(Range<usize>),
 }
 
+/// Limits the steps of a pipeline's next batch. If replies are large, the primary runs only a few steps in each round trip,
+/// and all others would travel again and again.
+#[derive(Default)]
+pub(super) struct StepWindow(Option<usize>);
+
+impl StepWindow {
+    pub(super) fn of<'a>(&self, steps: &'a [Step]) -> &'a [Step] {
+        self.0.and_then(|limit| steps.get(..limit)).unwrap_or(steps)
+    }
+
+    pub(super) fn adapt(&mut self, sent: usize, outcome: &Outcome) {
+        self.0 = match outcome {
+            Outcome::Done(result) if result.finished < sent => Some(2 * (result.finished + 1)),
+            _ => self.0.map(|limit| limit.max(2 * sent)),
+        };
+    }
+}
+
 /// Reads between two writes go along with them, so that a pipeline takes one round trip.
 pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, session: &ClientSession) -> BatchPart {
     if !server.forwarding.settings.has(session.database) || !session.is_authenticated {
@@ -92,7 +115,7 @@ pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, s
     }
 }
 
-/// Runs at least the first step at the primary, unless it blocks. While there is no primary, `closing` ends the wait.
+/// Runs at least the first step at the primary, unless it blocks or its [`patience`] ends.
 pub(super) async fn execute(
     server: &Arc<ServerState>,
     steps: &[Step],
@@ -114,21 +137,24 @@ pub(super) async fn execute(
     let mut reply_memory = ReplyMemory::default();
     let mut is_alone = false;
     let mut lacking_scripts = Vec::new();
-    loop {
-        let mut batch = message::encode(server, steps, session, &lacking_scripts).await;
-        batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
-        batch.reply_bytes = reply_bytes;
-        batch.trace = *trace;
-        let write = match open(server, socket, closing.as_mut()).await? {
-            Some(Ok(write)) => write,
-            Some(Err(refusal)) => return Ok(refuse(forwarding, refusal.into())),
-            None => return Ok(Outcome::Abandoned),
+    let mut was_declined = false;
+    let outgoing = OutgoingSteps::new(server, steps, session).await;
+    let mut patience = WritePatience::new(&steps[0], session);
+    while !patience.has_given_up(socket) {
+        let write = match open(server, &patience, was_declined, socket, closing.as_mut()).await? {
+            Ok(write) => write,
+            Err(outcome) => return Ok(outcome),
         };
+        let mut batch = ForwardedBatch { reply_bytes, trace: *trace, ..outgoing.encode(&lacking_scripts) };
+        batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { &forwarding.forwarded } else { &forwarding.ran_here };
-        match write.run(batch).await {
+        let outcome = write.run(batch, patience.until_given_up(socket)).await;
+        was_declined = outcome == BatchOutcome::Declined;
+        match outcome {
             BatchOutcome::Ran(replies) => {
                 ran.inc();
-                return Ok(Outcome::Done(BatchResult { reply_memory, ..result(server, session, replies) }));
+                let result = result(server, session, replies, &patience);
+                return Ok(Outcome::Done(BatchResult { reply_memory, ..result }));
             }
             BatchOutcome::InDoubt => {
                 forwarding.in_doubt.inc();
@@ -144,25 +170,38 @@ pub(super) async fn execute(
                 reply_bytes = bytes.max(2 * reply_bytes);
                 drop(reply_memory);
                 socket.until_room_for_replies().await?;
-                reply_memory = socket.beside(ReplyMemory::wait_for(reply_bytes, server)).await?;
+                let mut room = pin!(ReplyMemory::wait_for(reply_bytes, server));
+                reply_memory = tokio::select! {
+                    biased;
+                    memory = &mut room => memory,
+                    () = patience.listen(socket) => socket.beside(room).await?,
+                };
             }
         }
     }
+    Ok(Outcome::Abandoned)
 }
 
-/// Waits for a primary. Returns `None` if the connection ends first.
+/// Waits for a primary. The inner error is the outcome of a write that gets none.
 async fn open<'a>(
     server: &'a ServerState,
+    patience: &WritePatience<'_>,
+    was_declined: bool,
     socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
     closing: Pin<&mut impl Future<Output = ()>>,
-) -> io::Result<Option<Result<OrderedWrite<'a>, OrderRefusal>>> {
-    // A client that has timed out must take no job and no lock, and may have sent its commands again.
-    tokio::select! {
-        biased;
-        write = server.node.open_ordered_write() => Ok(Some(write)),
-        gone = socket.until(|socket| socket.has_ended) => gone.map(|()| None),
-        () = closing => Ok(None),
-    }
+) -> io::Result<Result<OrderedWrite<'a>, Outcome>> {
+    let mut opening = pin!(server.node.open_ordered_write());
+    // A task that has used up its turn must not take that for the lack of a primary.
+    let at_once = if was_declined { None } else { unconstrained(&mut opening).now_or_never() };
+    let opened = match at_once {
+        Some(opened) => Ok(opened),
+        None => patience.wait_for(opening, socket, closing).await?,
+    };
+    Ok(match opened {
+        Ok(Ok(write)) => Ok(write),
+        Ok(Err(refusal)) => Err(refuse(&server.forwarding, refusal.into())),
+        Err(outcome) => Err(outcome),
+    })
 }
 
 /// Refuses only the first step, because the others may be reads.
@@ -179,8 +218,17 @@ fn changes_connection(step: &Step) -> Option<CommandError> {
     Some(refusal("EXECABORT", message))
 }
 
-fn result(server: &ServerState, before: &ClientSession, replies: BatchReplies) -> BatchResult {
-    let BatchReplies { finished, bytes, errors, dot, database, watches, awaited } = replies;
+fn result(
+    server: &ServerState,
+    before: &ClientSession,
+    replies: BatchReplies,
+    patience: &WritePatience<'_>,
+) -> BatchResult {
+    let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
+    if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, patience.time_left()) {
+        // The wait for the primary counts towards the timeout.
+        awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
+    }
     let errors = errors.into_iter().map(Into::into).collect();
     let watched = before.watched.clone().filter(|_| watches);
     let mut result = BatchResult {

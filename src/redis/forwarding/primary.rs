@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::blocking::awaited_keys;
 use super::message::{self, ScriptMention, script_of};
 use crate::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
-use crate::node::{BatchRunner, Tenure};
+use crate::node::BatchRunner;
 use crate::redis::batch::BatchResult;
 use crate::redis::call::Unfinished;
 use crate::redis::error::{CommandError, Need, Reach};
@@ -22,16 +22,12 @@ use crate::redis::{ServerState, scripts};
 const TIME_SLICE: Duration = Duration::from_millis(50);
 
 impl BatchRunner for ServerState {
-    fn run(
-        self: Arc<Self>,
-        batch: ForwardedBatch,
-        tenure: Tenure,
-    ) -> Pin<Box<dyn Future<Output = BatchOutcome> + Send>> {
-        Box::pin(async move { run(&self, batch, tenure).await })
+    fn run(self: Arc<Self>, batch: ForwardedBatch) -> Pin<Box<dyn Future<Output = BatchOutcome> + Send>> {
+        Box::pin(async move { run(&self, batch).await })
     }
 }
 
-async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, tenure: Tenure) -> BatchOutcome {
+async fn run(server: &Arc<ServerState>, batch: ForwardedBatch) -> BatchOutcome {
     let ForwardedBatch { reply_bytes, is_alone, trace, .. } = batch;
     let brings_scripts = !batch.scripts.is_empty();
     for source in &batch.scripts {
@@ -43,7 +39,7 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, tenure: Tenure) -
         return BatchOutcome::NeedsScripts(lacking);
     }
     let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
-    let terms = OrderedTerms { tenure, reply_bytes, is_alone, trace: telemetry.trace().or(trace) };
+    let terms = OrderedTerms { reply_bytes, is_alone, trace: telemetry.trace().or(trace) };
     let mut total = BatchResult::empty(session);
     let end = run_steps(Executor::new(server, steps), terms, &mut total).await;
     telemetry.end_with(total.dot, None);

@@ -3,6 +3,8 @@
 mod blocking;
 mod faults;
 mod limits;
+mod patience;
+mod starvation;
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -13,6 +15,7 @@ use tempfile::NamedTempFile;
 use super::client::{Client, assert_error};
 use super::{RedisNode, cluster, with_all, with_port};
 use crate::support::cluster::Cluster;
+use crate::support::process::Process;
 use crate::support::tokens::{self, issue};
 use crate::support::{free_ports, until};
 
@@ -81,6 +84,12 @@ impl OrderedNodes {
         self.follower().call(commands);
         self.batches(self.followers[0], "forwarded").await - before
     }
+}
+
+/// Waits until the last primary in a node's log is a wanted one, and returns it.
+async fn until_named(node: &Process, is_wanted: impl Fn(usize) -> bool) -> usize {
+    let last = || node.log_of_this_start().rsplit_once(" is the primary")?.0.rsplit(' ').next()?.parse().ok();
+    until(async || last().filter(|primary| is_wanted(*primary)), async || node.log()).await
 }
 
 #[tokio::test]

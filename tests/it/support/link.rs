@@ -4,6 +4,8 @@
 //! all of them continue, and bytes that were sent before the cut arrive, too.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,11 +18,19 @@ pub(crate) struct Link {
     /// The port where the first node reaches the second.
     pub(crate) port: u16,
     state: watch::Sender<State>,
+    requests: Arc<Traffic>,
+}
+
+#[derive(Default)]
+struct Traffic {
+    bytes: AtomicUsize,
+    held: AtomicUsize,
 }
 
 #[derive(Clone, Copy)]
 struct State {
     open: bool,
+    held_path: Option<&'static str>,
     target: u16,
     /// The number of breaks. Connections from before the last break never carry anything again.
     breaks: u64,
@@ -33,9 +43,11 @@ impl Link {
     pub(crate) async fn to(target: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (state, gate) = watch::channel(State { open: true, target, breaks: 0, byte_time: Duration::ZERO });
-        tokio::spawn(accept(listener, gate));
-        Self { port, state }
+        let (state, gate) =
+            watch::channel(State { open: true, held_path: None, target, breaks: 0, byte_time: Duration::ZERO });
+        let requests = Arc::<Traffic>::default();
+        tokio::spawn(accept(listener, gate, requests.clone()));
+        Self { port, state, requests }
     }
 
     pub(crate) fn cut(&self) {
@@ -43,7 +55,20 @@ impl Link {
     }
 
     pub(crate) fn heal(&self) {
-        self.state.send_modify(|state| state.open = true);
+        self.state.send_modify(|state| (state.open, state.held_path) = (true, None));
+    }
+
+    /// Cuts the link only for the requests to one path.
+    pub(crate) fn hold(&self, path: &'static str) {
+        self.state.send_modify(|state| state.held_path = Some(path));
+    }
+
+    pub(crate) fn held_requests(&self) -> usize {
+        self.requests.held.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn request_bytes(&self) -> usize {
+        self.requests.bytes.load(Ordering::Relaxed)
     }
 
     /// Lets each connection carry at most 10 MB/s.
@@ -69,7 +94,7 @@ async fn opened(gate: &mut Gate) -> Option<()> {
     gate.wait_for(|state| state.open).await.ok().map(drop)
 }
 
-async fn accept(listener: TcpListener, mut gate: Gate) {
+async fn accept(listener: TcpListener, mut gate: Gate, requests: Arc<Traffic>) {
     while let Ok((near, _)) = listener.accept().await {
         if opened(&mut gate).await.is_none() {
             return;
@@ -79,17 +104,23 @@ async fn accept(listener: TcpListener, mut gate: Gate) {
         let Ok(far) = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await else { continue };
         let (near_read, near_write) = near.into_split();
         let (far_read, far_write) = far.into_split();
-        tokio::spawn(carry(near_read, far_write, gate.clone()));
-        tokio::spawn(carry(far_read, near_write, gate.clone()));
+        tokio::spawn(carry(near_read, far_write, gate.clone(), requests.clone()));
+        tokio::spawn(carry(far_read, near_write, gate.clone(), Arc::default()));
     }
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate) {
+async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate, traffic: Arc<Traffic>) {
     let mut buffer = vec![0; 64 << 10];
     let State { breaks, target, .. } = *gate.borrow();
     loop {
         let read = from.read(&mut buffer).await;
-        let delay = gate.borrow().byte_time * read.as_ref().map_or(0, |bytes| *bytes as u32);
+        let bytes = &buffer[..*read.as_ref().unwrap_or(&0)];
+        traffic.bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+        if gate.borrow().held_path.is_some_and(|path| bytes.starts_with(format!("POST {path} ").as_bytes())) {
+            traffic.held.fetch_add(1, Ordering::Relaxed);
+            let _ = gate.wait_for(|state| state.held_path.is_none()).await;
+        }
+        let delay = gate.borrow().byte_time * bytes.len() as u32;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
@@ -103,7 +134,7 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate) 
         }
         match read {
             _ if gate.borrow().target != target => return,
-            Ok(1..) if to.write_all(&buffer[..read.unwrap_or_default()]).await.is_ok() => {}
+            Ok(1..) if to.write_all(bytes).await.is_ok() => {}
             _ => return drop(to.shutdown().await),
         }
     }

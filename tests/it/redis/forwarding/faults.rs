@@ -113,7 +113,7 @@ async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
 }
 
 /// Returns the first reply that a command gets. It is sent again for as long as it is in doubt.
-async fn first_reply(nodes: &OrderedNodes, node: usize, command: &str) -> serde_json::Value {
+pub(super) async fn first_reply(nodes: &OrderedNodes, node: usize, command: &str) -> serde_json::Value {
     let attempt = async || {
         let mut client = nodes.client(node);
         client.send(&encode(command));

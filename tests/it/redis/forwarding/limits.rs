@@ -4,7 +4,8 @@ use std::thread;
 
 use serde_json::json;
 
-use super::{ALL, OrderedNodes};
+use super::faults::first_reply;
+use super::{ALL, OrderedNodes, until_named};
 use crate::redis::client::{assert_error, encode};
 
 #[tokio::test]
@@ -20,6 +21,43 @@ async fn commands_and_replies_of_any_size_run_once() {
             assert!(json!(replies) == expected, "{kibibytes} KiB");
         }
     }
+}
+
+#[tokio::test]
+async fn reply_of_several_mebibytes_arrives_whole() {
+    let nodes = OrderedNodes::start(&[ALL]).await;
+    let (mut client, job) = (nodes.follower(), "j".repeat(1 << 20));
+    client.call(&format!("RPUSH q {job} {job} {job} last"));
+    assert!(client.pipeline("LPOP q 3; LPOP q") == [json!([job, job, job]), json!("last")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipeline_with_large_replies_is_not_sent_again_for_each() {
+    let nodes = OrderedNodes::linked(&[ALL]).await;
+    let link = &nodes.cluster.links[&(nodes.followers[0], nodes.primary)];
+    let (mut client, key, value) = (nodes.follower(), "k".repeat(900), "v".repeat(250 << 10));
+    client.call(&format!("SET {key} {value}"));
+    let pipeline = vec![format!("GETEX {key}"); 60].join("; ");
+    let before = link.request_bytes();
+    assert!(client.pipeline(&pipeline).iter().all(|reply| *reply == value));
+    let sent = link.request_bytes() - before;
+    assert!(sent < 12 * pipeline.len(), "{sent} bytes for {}", pipeline.len());
+}
+
+#[tokio::test]
+async fn follower_with_a_full_disk_takes_no_job() {
+    let mut nodes = OrderedNodes::start(&[ALL]).await;
+    let full = nodes.followers[0];
+    nodes.cluster.nodes[full].crash();
+    let launch = nodes.cluster.launches[full].clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string());
+    nodes.cluster.nodes[full] = launch.start();
+    until_named(&nodes.cluster.nodes[full], |_| true).await;
+    let mut producer = nodes.client(nodes.primary);
+    producer.call("RPUSH jobs a");
+    // A write is in doubt until the node has refused an op of a peer.
+    assert_error(&first_reply(&nodes, full, "DEL nothing").await, "-OOM");
+    nodes.follower().expect_error("LPOP jobs", "-OOM");
+    assert_eq!(producer.call("LPOP jobs"), "a");
 }
 
 #[tokio::test]

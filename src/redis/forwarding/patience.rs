@@ -1,0 +1,108 @@
+//! When a write stops waiting before the primary has got it.
+//!
+//! A client that has timed out must take no job and no lock, and may have sent its commands again. But the end of its input
+//! looks like that of a client which closes as soon as it has sent, as `nc` does, and Redis runs the writes of such a client.
+//!
+//! | the write waits | it ends |
+//! |---|---|
+//! | for a primary, or after one has declined it | with the input, with the connection, or at the timeout of a blocking command |
+//! | for a bundle, or for room for its replies | if its client *gives up*: the input ends after a silence |
+
+use std::future::pending;
+use std::io;
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::redis::batch::BatchResult;
+use crate::redis::call::{ClientSession, Unfinished};
+use crate::redis::executor::Outcome;
+use crate::redis::pipeline::Step;
+use crate::redis::reply::Reply;
+use crate::redis::socket::Socket;
+
+/// A client that is silent for so long waits for its reply.
+const SILENCE: Duration = Duration::from_millis(100);
+
+pub(super) struct WritePatience<'a> {
+    session: &'a ClientSession,
+    began: Instant,
+    /// Set if the first step is a blocking command.
+    deadline: Option<Instant>,
+    awaits_reply: bool,
+}
+
+impl<'a> WritePatience<'a> {
+    pub(super) fn new(first: &Step, session: &'a ClientSession) -> Self {
+        let began = Instant::now();
+        let deadline = match (&session.unfinished, first) {
+            (Some(Unfinished::Pop(pop)), _) => Some(pop.deadline),
+            (_, Step::Command(command)) => command.spec.timeout(command.raw.words()).map(|timeout| began + timeout),
+            _ => None,
+        };
+        Self { session, began, deadline, awaits_reply: matches!(session.unfinished, Some(Unfinished::Pop(_))) }
+    }
+
+    /// Returns what is left of the first step's timeout.
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Waits for a primary. The inner error is the outcome of a write that ends first.
+    pub(super) async fn wait_for<T>(
+        &self,
+        primary: impl Future<Output = T>,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        closing: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Result<T, Outcome>> {
+        tokio::select! {
+            biased;
+            gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Outcome::Abandoned))),
+            () = closing => Ok(Err(Outcome::Abandoned)),
+            () = self.until_timeout() => Ok(Err(self.timed_out())),
+            primary = primary => Ok(Ok(primary)),
+        }
+    }
+
+    async fn until_timeout(&self) {
+        match self.deadline {
+            Some(deadline) if deadline <= Instant::now() => {}
+            Some(deadline) => sleep_until(deadline).await,
+            None => pending().await,
+        }
+    }
+
+    fn timed_out(&self) -> Outcome {
+        let mut result = BatchResult::empty(ClientSession { unfinished: None, ..self.session.clone() });
+        result.replies.push(&Reply::NullArray, self.session.resp);
+        Outcome::Done(BatchResult { finished: 1, ..result })
+    }
+
+    pub(super) fn has_given_up<S>(&self, socket: &Socket<'_, S>) -> bool {
+        self.awaits_reply && socket.has_ended && socket.input.is_empty()
+    }
+
+    /// Waits for more input or for its end, and notes a silence before it. Can be cancelled without loss.
+    pub(super) async fn listen(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+        if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
+            self.awaits_reply = true;
+            until_input(socket).await;
+        }
+    }
+
+    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+        self.listen(socket).await;
+        if !self.has_given_up(socket) {
+            pending().await
+        }
+    }
+}
+
+/// The input of a broken connection has ended.
+async fn until_input(socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+    if socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await.is_err() {
+        socket.has_ended = true;
+    }
+}
