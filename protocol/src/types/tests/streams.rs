@@ -1,6 +1,8 @@
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::causality::{NodeId, WallMs};
-use crate::types::{DeliveryLimits, GroupName, GroupStart, Keyspace, KeyspaceError, NewId, PendingEntry, StreamId};
+use crate::types::{
+    DeliveryLimits, GroupName, GroupStart, Keyspace, KeyspaceError, NewId, PendingEntry, StreamId, Ttl,
+};
 
 const GROUP: GroupName = GroupName { key: KEY, name: b"g" };
 
@@ -98,6 +100,26 @@ fn concurrent_deliveries_are_one_pending_entry_and_leave_no_record() {
     assert_eq!([None, Some(&b"older"[..]), Some(b"newer")].map(count), [1, 0, 1]);
     here.run(|keys| keys.acknowledge(GROUP, id(1)));
     assert_eq!(here.records.elements.len(), records + 2, "only the consumers stay");
+}
+
+/// A writer drops the replaced values of a long record, and not those of a short one.
+#[test]
+fn write_of_a_note_keeps_the_value_of_a_hidden_one() {
+    for consumer in [&b"c"[..], &[b'c'; 300]] {
+        let assign = |keys: &mut Keyspace<'_>| keys.put_pending(GROUP, id(1), &PendingEntry::new(consumer, 0, 1));
+        let [mut here, mut there] = pair();
+        here.run(|keys| assign(keys).and_then(|()| keys.renew(KEY, Ttl::Millis(1))));
+        there.time = WallMs(100_000);
+        there.run(assign);
+        exchange(&mut here, &mut there);
+        there.run(assign);
+        exchange(&mut here, &mut there);
+        let values = |node: &TestNode| {
+            let siblings = node.records.elements.values().flat_map(|record| record.iter());
+            Vec::from_iter(siblings.map(|sibling| sibling.value.clone()))
+        };
+        assert_eq!(values(&here), values(&there));
+    }
 }
 
 /// Later releases must read these bytes.

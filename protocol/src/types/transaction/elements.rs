@@ -238,7 +238,8 @@ impl Keyspace<'_> {
         if slot.is_taken {
             return Err(KeyspaceError::NameCollision);
         }
-        if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) {
+        // An increment and a note leave some siblings in place, and the record is written whole.
+        if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }
         if growth > 0 && kind == CollectionType::Hash && self.op.writable >= MinProtocol::V5 {

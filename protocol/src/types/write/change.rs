@@ -217,7 +217,7 @@ pub(crate) struct ElementChange {
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
     pub(crate) ordinal: u64,
-    /// The record before the transaction; [outlined](Siblings::outlined) unless the edit is an add.
+    /// The record before the transaction; [outlined](Siblings::outlined) except for an add or a note.
     pub(crate) stored: Siblings,
 }
 
