@@ -91,6 +91,7 @@ step_simulation() {
   timeout --verbose 1200 "$target/debug/simulate" run 15000 --types
   timeout --verbose 1200 "$target/debug/simulate" run 2000 --hyperloglogs
   timeout --verbose 1200 "$target/debug/simulate" run 5000 --ordered
+  timeout --verbose 1200 "$target/debug/simulate" run 5000 --streams
 }
 
 step_containers() {

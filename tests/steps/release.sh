@@ -209,6 +209,7 @@ step_long() {
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --types
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --hyperloglogs
   timeout --verbose 3600 "$target/debug/simulate" run 500000 --ordered
+  timeout --verbose 3600 "$target/debug/simulate" run 500000 --streams
 }
 
 step_compose() {

@@ -7,6 +7,7 @@
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
 //! of strings, counters, hashes and sets. [`ordered`] judges the writes of ordered databases.
+//! [`streams`] judges a stream and its consumer groups.
 
 mod build;
 pub mod data_types;
@@ -23,6 +24,7 @@ mod properties;
 mod replaced;
 mod replay;
 mod report;
+pub mod streams;
 pub mod values;
 
 pub use report::{MAX_VIOLATIONS, Report, Violation};

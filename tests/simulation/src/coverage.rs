@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::Suite;
+use crate::data_types::streams;
 
 /// Every situation that must occur in a run of many schedules.
 pub const EXPECTED: &[&str] = &[
@@ -219,7 +220,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [ORDERED, TYPES, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
+            [ORDERED, TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -251,6 +252,7 @@ impl Coverage {
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
             Suite::Ordered => &[ORDERED],
+            Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))
     }

@@ -46,6 +46,7 @@ pub enum Suite {
     Types,
     HyperLogLogs,
     Ordered,
+    Streams,
 }
 
 impl Suite {
@@ -58,6 +59,7 @@ impl Suite {
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Ordered => ordered::plan::generate(seed).steps.len(),
+            Self::Streams => data_types::streams::generate(seed).moves.len(),
         }
     }
 
@@ -67,6 +69,7 @@ impl Suite {
             Self::Plain => schedule::generate(seed),
             Self::Extended => schedule::generate_extended(seed),
             Self::Messages => schedule::generate_with_messages(seed),
+            Self::Streams => return data_types::streams::play(&data_types::streams::generate(seed), only, traced),
             Self::Ordered => return ordered::play(&ordered::plan::generate(seed), only, traced),
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
             Self::Types => {

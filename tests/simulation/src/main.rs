@@ -28,6 +28,9 @@ struct Arguments {
     /// Play short schedules with HyperLogLogs, and judge what each node shows.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "ordered"])]
     hyperloglogs: bool,
+    /// Play short schedules with a stream and its consumer groups, and judge what each node shows.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "ordered", "hyperloglogs"])]
+    streams: bool,
 }
 
 #[derive(Subcommand)]
@@ -61,11 +64,12 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, ordered, hyperloglogs } = Arguments::parse();
+    let Arguments { command, extended, types, messages, ordered, hyperloglogs, streams } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
+        _ if streams => Suite::Streams,
         _ if ordered => Suite::Ordered,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,
@@ -203,6 +207,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
         Suite::Types => " --types",
         Suite::HyperLogLogs => " --hyperloglogs",
         Suite::Ordered => " --ordered",
+        Suite::Streams => " --streams",
     };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
 }

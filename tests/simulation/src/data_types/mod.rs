@@ -13,6 +13,7 @@ mod ports;
 mod rare_paths;
 pub mod scenario;
 mod score_order;
+pub mod streams;
 #[cfg(test)]
 mod tests;
 mod transaction;

@@ -12,6 +12,7 @@ mod hyperloglogs;
 mod messages;
 mod ordered;
 mod plant;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,6 +25,7 @@ use hyperloglogs::HYPERLOGLOG_BUGS;
 use messages::MESSAGE_BUGS;
 use ordered::ORDERED_BUGS;
 use plant::planted;
+use streams::STREAM_BUGS;
 
 /// How many schedules the simulation may need to find a bug.
 const SCHEDULES: u64 = 10_000;
@@ -38,7 +40,13 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    BUGS.iter().chain(EXTENDED_BUGS).chain(TYPES_BUGS).chain(MESSAGE_BUGS).chain(ORDERED_BUGS).chain(HYPERLOGLOG_BUGS)
+    BUGS.iter()
+        .chain(EXTENDED_BUGS)
+        .chain(TYPES_BUGS)
+        .chain(MESSAGE_BUGS)
+        .chain(ORDERED_BUGS)
+        .chain(HYPERLOGLOG_BUGS)
+        .chain(STREAM_BUGS)
 }
 
 #[test]
@@ -66,6 +74,7 @@ fn every_bug_is_found() {
         (MESSAGE_BUGS, &["--messages"]),
         (ORDERED_BUGS, &["--ordered"]),
         (HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
+        (STREAM_BUGS, &["--streams"]),
     ];
     for (bugs, flags) in suites {
         let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);

@@ -1,0 +1,15 @@
+//! The planted bugs that only schedules for streams can find.
+
+use crate::bugs::{Bug, at, one};
+
+const ID: &str = "protocol/src/types/record/stream/id.rs";
+const NOTES: &str = "protocol/src/types/record/stream/notes.rs";
+const DELIVERY: &str = "protocol/src/types/transaction/stream/delivery.rs";
+const STREAM: &str = "protocol/src/types/transaction/stream/mod.rs";
+
+pub(crate) const STREAM_BUGS: &[Bug] = &[
+    one("nodes-share-stream-ids", &[at(ID, "«u64::from(node.0)»", "0")]),
+    one("lanes-of-earlier-processes-ignored", &[at(STREAM, "«recent.has_archive»", "false")]),
+    one("group-passes-the-end-of-a-lane", &[at(DELIVERY, "«self.lane.last <= reached»", "false")]),
+    one("concurrent-delivery-forgotten", &[at(NOTES, "«self.positions.merged(&other.positions)»", "other.positions")]),
+];
