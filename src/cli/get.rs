@@ -31,7 +31,7 @@ pub struct GetArgs {
     /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out
     #[arg(long, requires = "json", conflicts_with_all = ["all", "newest"])]
     base64: bool,
-    /// Prints a hash, a set, a sorted set or a list with one element per line, as on a terminal; without it, a pipe or a file gets MessagePack
+    /// Prints a collection with one element per line, as on a terminal; without it, a pipe or a file gets MessagePack
     #[arg(long, conflicts_with_all = ["all", "json"])]
     elements: bool,
     #[command(flatten)]
@@ -114,11 +114,13 @@ async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CliError> 
     }
 }
 
-/// A tab separates the name from the value or the score. None contains one, because control characters are escaped.
+/// Tabs separate the name, the value, the score and the fields. None contains one, because control characters are escaped.
 fn line_of(element: &Element, has_name: bool) -> String {
     let name = has_name.then(|| output::escaped_bytes(&element.name));
     let columns = [name, element.value.as_deref().map(output::escaped_bytes), element.score.map(output::score)];
-    columns.into_iter().flatten().collect::<Vec<_>>().join("\t") + "\n"
+    let words = element.fields.iter().flat_map(|(field, value)| [field, value]);
+    columns.into_iter().flatten().chain(words.map(|word| output::escaped_bytes(word))).collect::<Vec<_>>().join("\t")
+        + "\n"
 }
 
 fn table(answer: BinarySiblings) -> Result<(), CliError> {

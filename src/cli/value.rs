@@ -18,25 +18,26 @@ pub(super) struct PrintedValue<'a> {
     set: bool,
     zset: bool,
     list: bool,
+    stream: bool,
     too_large: bool,
     expires_at: Option<SystemTime>,
 }
 
 impl<'a> PrintedValue<'a> {
     pub(super) fn of_sibling(sibling: &'a BinarySibling) -> Self {
-        let &BinarySibling { ref value, counter, map, set, zset, list, too_large, expires_at, .. } = sibling;
-        Self { bytes: value, counter, map, set, zset, list, too_large, expires_at }
+        let &BinarySibling { ref value, counter, map, set, zset, list, stream, too_large, expires_at, .. } = sibling;
+        Self { bytes: value, counter, map, set, zset, list, stream, too_large, expires_at }
     }
 
     pub(super) fn of_item(item: &'a Item) -> Self {
-        let &Item { ref value, counter, map, set, zset, list, too_large, expires_at, .. } = item;
-        Self { bytes: value, counter, map, set, zset, list, too_large, expires_at }
+        let &Item { ref value, counter, map, set, zset, list, stream, too_large, expires_at, .. } = item;
+        Self { bytes: value, counter, map, set, zset, list, stream, too_large, expires_at }
     }
 
     /// Returns `None` for a delete.
     pub(super) fn of_entry(entry: &'a Entry) -> Option<Self> {
-        let &Entry { counter, map, set, zset, list, too_large, expires_at, .. } = entry;
-        Some(Self { bytes: entry.bytes()?, counter, map, set, zset, list, too_large, expires_at })
+        let &Entry { counter, map, set, zset, list, stream, too_large, expires_at, .. } = entry;
+        Some(Self { bytes: entry.bytes()?, counter, map, set, zset, list, stream, too_large, expires_at })
     }
 
     /// Returns the kind of the value, unless it is plain text.
@@ -47,6 +48,7 @@ impl<'a> PrintedValue<'a> {
             Self { set: true, .. } => Some("set"),
             Self { zset: true, .. } => Some("zset"),
             Self { list: true, .. } => Some("list"),
+            Self { stream: true, .. } => Some("stream"),
             Self { bytes, .. } => str::from_utf8(bytes).is_err().then_some("bytes"),
         }
     }
@@ -56,7 +58,8 @@ impl<'a> PrintedValue<'a> {
         if self.too_large {
             return "(too large for this list: use `causeway get`)".to_owned();
         }
-        let elements = (self.map || self.set || self.zset || self.list).then(|| self.elements()).flatten();
+        let elements =
+            (self.map || self.set || self.zset || self.list || self.stream).then(|| self.elements()).flatten();
         elements.map_or_else(|| output::shown_bytes(self.bytes), |elements| output::shown(&elements))
     }
 
@@ -69,12 +72,17 @@ impl<'a> PrintedValue<'a> {
     /// Lists the first elements; `None` if the bytes are not the MessagePack of a collection.
     fn elements(&self) -> Option<String> {
         let rest = &mut &*self.bytes;
-        let count = if self.map || self.zset { read_map_len(rest) } else { read_array_len(rest) }.ok()?;
+        let count =
+            if self.map || self.zset || self.stream { read_map_len(rest) } else { read_array_len(rest) }.ok()?;
         let mut element = |_| {
             let name = output::shown_bytes(next_string(rest)?);
             Some(match self {
                 Self { map: true, .. } => format!("{name}={}", output::shown_bytes(next_string(rest)?)),
                 Self { zset: true, .. } => format!("{name}={}", output::score(read_f64(rest).ok()?)),
+                Self { stream: true, .. } => {
+                    let words = (0..read_array_len(rest).ok()?).map(|_| next_string(rest).map(output::shown_bytes));
+                    format!("{name} {}", words.collect::<Option<Vec<_>>>()?.join(" "))
+                }
                 _ => name,
             })
         };

@@ -25,11 +25,11 @@ def client(shared: Cluster) -> Iterator[Client]:
 
 
 def redis(cluster: Cluster, command: str, key: str, *arguments: bytes) -> None:
-    """Run a command whose reply is a number at the first node."""
+    """Run a command whose reply is a number or a string at the first node."""
     words = [command.encode(), key.encode(), *arguments]
     with socket.create_connection(("127.0.0.1", cluster.nodes[0].redis_port), PATIENCE_SECONDS) as connection:
         connection.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words))
-        assert connection.recv(1) == b":"
+        assert connection.recv(1) in (b":", b"$")
 
 
 def test_fields_are_any_bytes(shared: Cluster, client: Client, key: str) -> None:
@@ -61,6 +61,13 @@ def test_sorted_set_is_listed_by_score(shared: Cluster, client: Client, key: str
     scores = [(b"d", -inf), (b"c", 0.0), (b"\xff", 0.1), (b"a", inf)]
     assert list(session.elements(key)) == [Element(name, score=score) for name, score in scores]
     assert [(item.zset, item.map) for item in session.items(key)] == [(True, False)]
+
+
+def test_stream_is_listed_with_its_fields(shared: Cluster, client: Client, key: str) -> None:
+    redis(shared, "XADD", key, b"7", b"f", b"\xff")
+    session = client.session()
+    assert list(session.elements(key)) == [Element(b"7-0", fields=((b"f", b"\xff"),))]
+    assert session.read_bytes(key)[0].stream
 
 
 def test_list_is_listed_in_order(shared: Cluster, client: Client, key: str) -> None:

@@ -40,6 +40,9 @@ pub struct BinarySibling {
     /// Whether the value is a list of the Redis protocol, as an array in MessagePack.
     #[serde(default)]
     pub list: bool,
+    /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack.
+    #[serde(default)]
+    pub stream: bool,
     /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]
@@ -95,6 +98,9 @@ pub struct Item {
     /// Whether the value is a list of the Redis protocol, as an array in MessagePack.
     #[serde(default)]
     pub list: bool,
+    /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack.
+    #[serde(default)]
+    pub stream: bool,
     /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]

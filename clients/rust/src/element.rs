@@ -1,4 +1,4 @@
-//! The elements of hashes, sets, sorted sets and lists.
+//! The elements of hashes, sets, sorted sets, lists and streams.
 
 use serde::Deserialize;
 
@@ -9,12 +9,14 @@ use crate::decode;
 #[serde(try_from = "ElementFields")]
 #[non_exhaustive]
 pub struct Element {
-    /// The name of the field, or the member; text is in UTF-8. It is empty in a list.
+    /// The name of the field, the member, or the id of an entry; text is in UTF-8. It is empty in a list.
     pub name: Vec<u8>,
-    /// The value in a hash or a list; `None` for a member of a set or a sorted set.
+    /// The value in a hash or a list; `None` for other elements.
     pub value: Option<Vec<u8>>,
     /// The score of a member of a sorted set, which may be infinite; `None` for other elements.
     pub score: Option<f64>,
+    /// The fields of an entry of a stream, each with its value; empty for other elements.
+    pub fields: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 // A score is never NaN.
@@ -44,16 +46,28 @@ struct ElementFields {
     score: Option<f64>,
     #[serde(default, deserialize_with = "decode::optional_score")]
     infinite_score: Option<f64>,
+    #[serde(default)]
+    fields: Vec<String>,
+    #[serde(default)]
+    fields_base64: Vec<EncodedWord>,
 }
+
+#[derive(Deserialize)]
+struct EncodedWord(#[serde(deserialize_with = "decode::optional_base64")] Option<Vec<u8>>);
 
 impl TryFrom<ElementFields> for Element {
     type Error = &'static str;
 
     fn try_from(fields: ElementFields) -> Result<Self, Self::Error> {
-        let ElementFields { name, name_base64, value, base64, score, infinite_score } = fields;
+        let ElementFields { name, name_base64, value, base64, score, infinite_score, fields, fields_base64 } = fields;
+        let mut words =
+            fields.into_iter().map(String::into_bytes).chain(fields_base64.into_iter().filter_map(|word| word.0));
+        let fields = std::iter::from_fn(|| words.next().zip(words.next())).collect();
         match (name_base64.or(name.map(String::into_bytes)), base64.or(value.map(String::into_bytes))) {
             (None, None) => Err("an element has neither a name nor a value"),
-            (name, value) => Ok(Self { name: name.unwrap_or_default(), value, score: score.or(infinite_score) }),
+            (name, value) => {
+                Ok(Self { name: name.unwrap_or_default(), value, score: score.or(infinite_score), fields })
+            }
         }
     }
 }

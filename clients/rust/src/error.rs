@@ -138,7 +138,7 @@ pub enum ProblemKind {
     /// Bytes, expiries and counters need support on every node, and a member is known to be older.
     /// [`Problem::members`] names it in `node` and `address`.
     NotSupportedYet,
-    /// A read of elements found a value that is not a hash, a set, a sorted set or a list.
+    /// A read of elements found a value that is not a collection.
     NotACollection,
 }
 

@@ -231,7 +231,7 @@ impl Session {
         Box::pin(self.list("/conflicts".to_owned(), 100, prefix.into()))
     }
 
-    /// Lists the elements of a hash, a set, a sorted set (by score) or a list (in order); nothing if the key has no value.
+    /// Lists the elements of a hash, a set, a sorted set (by score), a list or a stream; nothing if the key has no value.
     /// Each page of 1000 elements is from one instant. Of concurrent collections of several types, it lists the newest.
     pub fn elements(&mut self, key: impl Into<String>) -> Listing<'_, Element> {
         Box::pin(self.list(with_query("/elements", [("key", key.into())]), 1000, String::new()))

@@ -358,6 +358,9 @@ pub struct Entry {
     /// Like `map`, for a list, which is an array in MessagePack.
     #[serde(default)]
     pub list: bool,
+    /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack.
+    #[serde(default)]
+    pub stream: bool,
     /// Whether the collection is too large to be sent whole. Its bytes are then empty: use
     /// [`Session::elements`](crate::Session::elements).
     #[serde(default)]

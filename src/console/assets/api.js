@@ -103,7 +103,7 @@ export const watchPath = (parameters) => path("/watch", parameters);
 /** Refuses invalid UTF-8, and keeps a byte order mark. */
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-function textOf(base64) {
+export function textOf(base64) {
   const binary = atob(base64);
   try {
     return utf8.decode(new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index)));
@@ -114,7 +114,7 @@ function textOf(base64) {
 
 /** Gives each sibling of a key its `value`: the text, or null if its bytes are not text. */
 function decoded(found) {
-  const valueOf = ({ map, set, zset, list, base64 }) => (map || set || zset || list ? null : textOf(base64));
+  const valueOf = ({ map, set, zset, list, stream, base64 }) => (map || set || zset || list || stream ? null : textOf(base64));
   return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: valueOf(sibling) })) };
 }
 

@@ -62,5 +62,12 @@ function item(element) {
   return h("li", hasName ? { "data-key": JSON.stringify(element) } : {},
     hasName ? h("div", {}, textOrBytes(name, name_base64)) : null,
     hasValue ? h("div", {}, textOrBytes(value, base64)) : null,
-    score === undefined ? null : h("div", {}, String(score)));
+    score === undefined ? null : h("div", {}, String(score)),
+    fields(element));
+}
+
+/** Shows the fields of an entry of a stream, each on a line with its value. */
+function fields({ fields: texts, fields_base64: encoded }) {
+  const words = texts?.map((word) => textOrBytes(word)) ?? encoded?.map((word) => textOrBytes(api.textOf(word), word));
+  return words ? h("div", {}, words.map((word, at) => (at % 2 ? null : h("div", {}, word, ": ", words[at + 1])))) : null;
 }

@@ -13,6 +13,7 @@ export const COLLECTIONS = {
   set: { flag: "set", name: "set", element: "member" },
   zset: { flag: "zset", name: "sorted set", element: "member" },
   list: { flag: "list", name: "list", element: "element" },
+  stream: { flag: "stream", name: "stream", element: "entry", elements: "entries" },
 };
 
 /** Returns the type of a sibling or a change that is a collection, otherwise null. */
@@ -22,8 +23,8 @@ export function collectionType(shown) {
 
 /** Returns a text such as "a hash of 2 fields". */
 export function collectionSummary(type, size) {
-  const { name, element } = COLLECTIONS[type];
-  return `a ${name} of ${count(size, element)}`;
+  const { name, element, elements } = COLLECTIONS[type];
+  return `a ${name} of ${count(size, element, elements)}`;
 }
 
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */

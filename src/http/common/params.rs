@@ -70,7 +70,12 @@ impl IntoParams for PageOfElements {
         let values = "`base64`: all names and values are in base64, whether they are text or not.";
         vec![
             required(ParameterIn::Query, "key", "The key", text().min_length(Some(1)).examples(["user/7"]).into()),
-            optional(ParameterIn::Query, "type", kind, text().enum_values(Some(["hash", "set", "zset", "list"]))),
+            optional(
+                ParameterIn::Query,
+                "type",
+                kind,
+                text().enum_values(Some(["hash", "set", "zset", "list", "stream"])),
+            ),
             optional(ParameterIn::Query, "after", after, bounded("ElementCursor")),
             optional(ParameterIn::Query, "limit", "The most elements on a page; default 100.", bounded("PageLimit")),
             optional(ParameterIn::Query, "values", values, text().enum_values(Some(["base64"]))),

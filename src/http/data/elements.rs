@@ -1,11 +1,11 @@
-//! `GET /elements`: the elements of a hash, a set, a sorted set or a list, a page at a time.
+//! `GET /elements`: the elements of a collection, a page at a time.
 
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -19,12 +19,12 @@ use crate::http::common::query;
 use crate::http::common::refusals::refusals;
 use crate::http::common::values::ValueReader;
 use crate::http::common::view::{self, CatchingUp, Resolve, ValueBudget};
-use crate::types::{CollectionType, Element, Name, NameRange, ShownValue};
+use crate::types::{CollectionType, Element, EntryContent, Name, NameRange, ShownValue, StreamId};
 
 /// A page of the elements of a collection.
 #[derive(Default, Serialize, ToSchema)]
 struct ElementsPage<'a> {
-    /// `hash`, `set`, `zset` (a sorted set) or `list`; `null` if the key has no value.
+    /// `hash`, `set`, `zset` (a sorted set), `list` or `stream`; `null` if the key has no value.
     #[serde(rename = "type")]
     #[schema(required)]
     kind: Option<&'static str>,
@@ -42,7 +42,7 @@ struct ElementsPage<'a> {
 }
 
 /// A field of a hash has a name and a value, and a member of a set only a name. A member of a sorted set has a name and
-/// a score, and an element of a list only a value.
+/// a score, and an element of a list only a value. An entry of a stream has its id as the name, and fields.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ElementOfPage)]
 struct ElementView {
@@ -71,6 +71,21 @@ struct ElementView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     infinite_score: Option<&'static str>,
+    /// The fields of an entry, each followed by its value, unless `fields_base64` has them. A field may repeat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>)]
+    fields: Option<Vec<Arc<str>>>,
+    /// All fields and values in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>)]
+    fields_base64: Option<Vec<String>>,
+}
+
+/// About the memory of a field or a value of an entry in a page, besides its bytes.
+const WORD_BYTES: usize = 32;
+
+fn words_of(element: &Element) -> Option<impl Iterator<Item = &[u8]>> {
+    (element.address.kind() == CollectionType::Stream).then(|| EntryContent(&element.value).words())
 }
 
 impl ElementView {
@@ -80,7 +95,8 @@ impl ElementView {
                 encoding.encode_bytes(&element.name)
             }
             // Positions are internal.
-            CollectionType::List | CollectionType::Stream => Default::default(),
+            CollectionType::List => Default::default(),
+            CollectionType::Stream => encoding.encode_bytes(StreamId::of_name(&element.name).to_string().as_bytes()),
         };
         let value = match kind {
             CollectionType::Hash | CollectionType::List => encoding.encode_bytes(&element.value),
@@ -91,6 +107,9 @@ impl ElementView {
             Some(f64::NEG_INFINITY) => (None, Some("-Infinity")),
             finite => (finite, None),
         };
+        let fields: Option<Vec<_>> =
+            words_of(element).and_then(|words| words.map(|word| encoding.encode_bytes(word).text).collect());
+        let binary = words_of(element).filter(|_| fields.is_none());
         Self {
             name: name.text,
             name_base64: name.base64,
@@ -98,6 +117,8 @@ impl ElementView {
             base64: value.base64,
             score,
             infinite_score,
+            fields,
+            fields_base64: binary.map(|words| words.map(|word| STANDARD.encode(word)).collect()),
         }
     }
 }
@@ -117,9 +138,9 @@ refusals!(
     &[Kind::MissingKey, Kind::BadParameter, Kind::NotACollection]
 );
 
-/// Read the elements of a hash, a set, a sorted set or a list
+/// Read the elements of a collection
 ///
-/// A sorted set comes in the order of its scores, and a list in its own order. Each page is as of one instant, but not
+/// A sorted set comes in the order of its scores, a stream by id, and a list in its own order. Each page is as of one instant, but not
 /// all pages are as of the same. A page is also limited in bytes.
 #[utoipa::path(
     get, path = "/elements", operation_id = "elements", tag = "data",
@@ -179,7 +200,8 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
     let (mut room, mut last) = (ValueBudget::new(max_bytes), None);
     for element in collection.elements(&key, snapshot.records(), &range) {
         let element = element?;
-        if page.elements.len() == limit || !room.takes(element.name.len() + element.value.len()) {
+        let words = words_of(&element).map_or(0, Iterator::count);
+        if page.elements.len() == limit || !room.takes(element.name.len() + element.value.len() + words * WORD_BYTES) {
             page.next = last.as_ref().map(cursor);
             break;
         }
@@ -191,7 +213,7 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
 
 fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
     let kind = CollectionType::ALL.into_iter().find(|kind| kind.name() == text);
-    kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset or list"))
+    kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset, list or stream"))
 }
 
 /// A cursor is the ordered address of an element. It is short however long the name is, and it includes the type.

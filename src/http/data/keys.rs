@@ -63,6 +63,9 @@ struct ListedKeyView {
     /// Whether the value is a list, as an array in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     list: bool,
+    /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stream: bool,
     /// Whether the collection is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
@@ -80,6 +83,7 @@ impl ListedKeyView {
             set: collection == Some(CollectionType::Set),
             zset: collection == Some(CollectionType::SortedSet),
             list: collection == Some(CollectionType::List),
+            stream: collection == Some(CollectionType::Stream),
             too_large,
             ..Self::default()
         }

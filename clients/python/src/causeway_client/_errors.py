@@ -127,7 +127,7 @@ class NotACounter(Problem):
 
 
 class NotACollection(Problem):
-    """`elements` found a value that is not a hash, a set, a sorted set or a list under `members["key"]`."""
+    """`elements` found a value that is not a collection under `members["key"]`."""
 
 
 class NotSupportedYet(Problem):

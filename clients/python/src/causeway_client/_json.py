@@ -39,7 +39,9 @@ def item(members: Mapping[str, Any]) -> Item:
 def element(members: Mapping[str, Any]) -> Element:
     """Parse an element of a page in base64."""
     score = float(members["infinite_score"]) if "infinite_score" in members else members.get("score")
-    return Element(b64decode(members.get("name_base64", ""), validate=True), _binary(members), score)
+    words = [b64decode(word, validate=True) for word in members.get("fields_base64", ())]
+    fields = tuple(zip(words[::2], words[1::2], strict=True))
+    return Element(b64decode(members.get("name_base64", ""), validate=True), _binary(members), score, fields)
 
 
 def entry(members: Mapping[str, Any]) -> Entry:
@@ -73,7 +75,8 @@ def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
 
 
 def _flags(members: Mapping[str, Any]) -> dict[str, bool]:
-    return {flag: members.get(flag, False) for flag in ("counter", "map", "set", "zset", "list", "too_large")}
+    flags = ("counter", "map", "set", "zset", "list", "stream", "too_large")
+    return {flag: members.get(flag, False) for flag in flags}
 
 
 def _binary(members: Mapping[str, Any]) -> bytes | None:

@@ -278,7 +278,7 @@ class Session:
                 return
 
     def elements(self, key: str, *, timeout: float | None = None) -> Iterator[Element]:
-        """List the elements of a hash, a set, a sorted set (by score) or a list; nothing if the key has no value.
+        """List the elements of a collection, those of a sorted set by score; nothing if the key has no value.
 
         Each page is as of one instant. Of concurrent collections of several types, it lists the newest.
         """

@@ -25,7 +25,7 @@ class Sibling(Generic[Value]):
     `dot` is the name of the write that made it, `node` where that was accepted, and `written_at` when, by that
     node's clock. `arrival` is the place in the order in which values reached the node that was asked.
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
-    `map`, `set`, `zset` and `list` mark a hash, a set, a sorted set and a list of the Redis protocol, in MessagePack;
+    `map`, `set`, `zset`, `list` and `stream` mark the collections of the Redis protocol, in MessagePack;
     only a read of bytes returns them. One that is `too_large` has an empty value: read it with `elements`.
     """
 
@@ -41,6 +41,7 @@ class Sibling(Generic[Value]):
     too_large: bool = False
     zset: bool = False
     list: bool = False
+    stream: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +100,7 @@ class Item:
     too_large: bool = False
     zset: bool = False
     list: bool = False
+    stream: bool = False
 
     @property
     def data(self) -> bytes:
@@ -112,11 +114,13 @@ class Element:
 
     A field of a hash has a `name` and a `value`, and a member of a set only a `name`. A member of a sorted set has a
     `name` and a `score`, which may be infinite. An element of a list has a `value`, and its `name` is empty.
+    An entry of a stream has its id as the `name`, and `fields` with their values.
     """
 
     name: bytes
     value: bytes | None = None
     score: float | None = None
+    fields: tuple[tuple[bytes, bytes], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +169,8 @@ class Entry:
     `value` is `None` if the write `deleted` the key, or if the value is not text: then it is in `binary`. `replaces`
     are the dots of the siblings whose place it takes. The value of a `counter` is the node's sum after the write.
     `expires_at` is the expiry that the value was written with; a touch changes it without an event.
-    A `map`, `set`, `zset` or `list` is the whole collection in MessagePack, as the node had it when it sent the event.
-    One that is `too_large` has empty bytes: read it with `elements`.
+    A `map`, `set`, `zset`, `list` or `stream` is the whole collection in MessagePack, as the node had it when it sent
+    the event. One that is `too_large` has empty bytes: read it with `elements`.
     """
 
     key: str
@@ -180,6 +184,7 @@ class Entry:
     too_large: bool = False
     zset: bool = False
     list: bool = False
+    stream: bool = False
 
     @property
     def data(self) -> bytes | None:

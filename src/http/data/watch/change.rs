@@ -79,6 +79,8 @@ struct EntryView<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     list: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stream: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
     replaces: Vec<String>,
 }
@@ -116,6 +118,7 @@ impl<'a> EntryView<'a> {
             set: kind == CollectionType::Set,
             zset: kind == CollectionType::SortedSet,
             list: kind == CollectionType::List,
+            stream: kind == CollectionType::Stream,
             ..contents
         };
         view.replace(&current.earlier_heads);

@@ -90,7 +90,7 @@ async fn collections_are_paged_and_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn sorted_sets_and_lists_are_shown_in_order() {
+async fn sorted_sets_lists_and_streams_are_shown_in_order() {
     let browser = Browser::start().await;
     let (cluster, ports) = crate::redis::cluster(&[]).await;
     let mut client = Client::connect(ports[0]);
@@ -113,6 +113,12 @@ async fn sorted_sets_and_lists_are_shown_in_order() {
     client.call("RPUSH jobs a last");
     assert_eq!(shown("last").await, "a<img>aalast");
     browser.picture("list").await;
+
+    client.call(r#"XADD log 1 <b> x; XADD log 2 f "\xff\x00\r\n"; XGROUP CREATE log g 0"#);
+    browser.open(&cluster.nodes[0], "/#/keys?key=log").await;
+    assert_eq!(shown("2-0").await, "1-0<b>:x2-0f:4bytes,nottext:ff000d0a");
+    browser.until(".held", "a stream of 2 entries").await;
+    browser.picture("stream").await;
     browser.assert_no_errors().await;
 }
 

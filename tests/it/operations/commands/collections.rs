@@ -58,3 +58,15 @@ async fn get_prints_a_collection_of_any_size() {
     assert!(ask(port, &["get", "large"]).failed(3).contains("page by page"));
     assert!(ask(port, &["keys", "--values"]).printed().contains("too large"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_print_the_entries_of_a_stream() {
+    let (cluster, ports) = cluster(&[]).await;
+    let port = cluster.launches[0].port;
+    Client::connect(ports[0]).call(r#"XADD s 1 a x b y; XADD s 2 a "\xff\x00\r\n"; XGROUP CREATE s g 0"#);
+    assert_eq!(ask(port, &["get", "s", "--elements"]).printed(), "1-0\ta\tx\tb\ty\n2-0\ta\t\\xff\\x00\\r\\n\n");
+    let preview = r"1-0 a x b y, 2-0 a \xff\x00\r\n";
+    assert_eq!(rows(&ask(port, &["keys", "--values"]).printed(), "KEY"), [["s", "1", "never", "stream", preview]]);
+    let watch = Following::start(port, &["watch", "--after", "0"]);
+    watch.until(|lines| lines.iter().any(|line| line.ends_with(&format!("s (stream) = {preview}")))).await;
+}

@@ -1,4 +1,4 @@
-//! Sorted sets and lists through HTTP, and their order after a state transfer and a restore.
+//! Sorted sets, lists and streams through HTTP, and their order after a state transfer and a restore.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use reqwest::Method;
@@ -171,4 +171,24 @@ async fn order_survives_transfer_restart_and_backup() {
     client.call("ZADD z 20 moved; LPUSH q first; RPUSH q last");
     let replies = json!([["kept", long, "raised", "moved"], ["first", "a", "b", "c", "d", "e", "last"]]);
     client.expect("ZRANGE z 0 -1; LRANGE q 0 -1", replies);
+}
+
+#[tokio::test]
+async fn a_stream_shows_only_its_entries_and_exists_without_any() {
+    let node = RedisNode::start(&[]).await;
+    let api = &node.process.api;
+    node.client().call(&format!(
+        "XADD s 9 f a f b; XADD s 10 f {BINARY}; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >"
+    ));
+    let entries = json!([{"name": "9-0", "fields": ["f", "a", "f", "b"]}, {"name": "10-0", "fields_base64": ["Zg==", "/wANCg=="]}]);
+    let page = get(api, "/elements?key=s", 200).await;
+    assert_eq!([&page["type"], &page["count"], &page["elements"]], [&json!("stream"), &json!(2), &entries]);
+    assert_eq!(json!(pages(api, "key=s&type=stream&limit=1").await.concat()), entries);
+    for (deleted, bytes) in [(10, &b"\x81\xa39-0\x94\xa1f\xa1a\xa1f\xa1b"[..]), (9, b"\x80")] {
+        node.client().call(&format!("XDEL s {deleted}"));
+        let sibling = &get(api, "/keys/s?values=base64", 200).await["siblings"][0];
+        assert_eq!([&sibling["stream"], &sibling["base64"]], [&json!(true), &json!(BASE64_STANDARD.encode(bytes))]);
+    }
+    api.request(Method::DELETE, "/keys/s").send().await.unwrap().error_for_status().unwrap();
+    node.client().expect("XADD s 1 f v; XINFO GROUPS s", json!(["1-0", []]));
 }

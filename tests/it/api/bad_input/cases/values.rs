@@ -78,7 +78,7 @@ fn elements() -> Vec<Case> {
         plain("elements of a prefix", "GET /elements?key=h&prefix=h", "", 400, "unknown-parameter"),
         plain("elements of text", "GET /elements?key=kept", "", 409, "not-a-collection").member("key", "kept"),
         plain("a write of elements", "PUT /elements?key=h", "", 405, "method-not-allowed"),
-        bad("an unknown type of collection", "type=stream").says("hash, set, zset or list"),
+        bad("an unknown type of collection", "type=graph").says("hash, set, zset, list or stream"),
         bad("a page without elements", "limit=0"),
         bad("a page with too many elements", "limit=1001"),
         bad("elements in an unknown encoding", "values=hex"),
