@@ -169,7 +169,6 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let roles = running.handle.role_report().takes_part().then(start_role_lane).transpose()?;
     let role_runtime = roles.as_ref().and_then(|lane| lane.workers.runtimes().next());
     let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
-    let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     let (stop, _) = watch::channel(false);
     let workers = Workers::start("serve", available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
@@ -191,6 +190,8 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let parts =
         ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
     let servers = serve(&config, listeners, parts, roles.as_ref());
+    // A node that asked for roles before it answers would take itself for cut off.
+    let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     start.in_scope(|| banner(&config));
     drop(start);
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
