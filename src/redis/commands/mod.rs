@@ -211,6 +211,7 @@ impl CommandSpec {
                 blocking::timeout(words.last()?).ok()
             }
             "blmpop" | "bzmpop" => blocking::timeout(words.nth(1)?).ok(),
+            "xreadgroup" => blocking::timeout_in_millis(key_positions::after_read_option(words, "block")?.next()?).ok(),
             _ => None,
         }
     }

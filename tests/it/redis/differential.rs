@@ -156,7 +156,7 @@ fn compare(clients: &mut [Client; 2], commands: &[String], is_inline: bool) -> R
 #[ignore = "needs redis-server 7.0"]
 async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
-    let succeeded = compare_random_commands(COMMANDS, None, || servers.clients());
+    let succeeded = compare_random_commands(COMMANDS, |_| {}, || servers.clients());
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
     // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
     let missing = all
@@ -196,15 +196,24 @@ async fn compare_at_follower(commands: usize) {
     let nodes = OrderedNodes::start(&[("CAUSEWAY_REDIS_ORDERED", "0,2,15")]).await;
     let redis = RealRedis::start(&[]).await;
     let connect = || [nodes.follower(), redis.client()];
-    // A transaction with `AUTH` and an ordered write is refused, unlike in Redis.
-    compare_random_commands(commands, Some("auth"), connect);
+    let adapt = |round: &mut Vec<String>| {
+        // A transaction with `AUTH` and an ordered write is refused, unlike in Redis.
+        if round.contains(&"multi".to_owned()) {
+            round.retain(|command| name_of(command) != "auth");
+        }
+        // Only node 0 chooses the sequence numbers of Redis, and any node may be the primary.
+        for command in round.iter_mut().filter(|command| name_of(command) == "xadd") {
+            *command = command.replace("-*", "-0");
+        }
+    };
+    compare_random_commands(commands, adapt, connect);
     scripts::compare(connect());
 }
 
 /// Returns the names of the commands that succeeded.
 fn compare_random_commands(
     count: usize,
-    left_out: Option<&str>,
+    adapt: fn(&mut Vec<String>),
     connect: impl Fn() -> [Client; 2],
 ) -> BTreeSet<String> {
     let mut generator = Generator::new(Random::seed("differential"));
@@ -216,9 +225,7 @@ fn compare_random_commands(
         let mut clients = connect();
         let mut rounds = vec![vec![format!("hello {}", 2 + episode % 2), "flushall".to_owned()]];
         rounds.extend((0..ROUNDS).map(|_| generator.commands()));
-        for commands in rounds.iter_mut().filter(|commands| commands.contains(&"multi".to_owned())) {
-            commands.retain(|command| Some(&*name_of(command)) != left_out);
-        }
+        rounds.iter_mut().for_each(adapt);
         rounds.push(vec!["quit".to_owned()]);
         let outcome = rounds.iter().try_for_each(|commands| {
             sent += commands.len();

@@ -66,6 +66,20 @@ fn restarts_make_no_write_larger_and_lose_no_late_entry() {
 }
 
 #[test]
+fn lag_counts_the_late_entries_of_a_wiped_node() {
+    let [mut wiped, mut earlier] = pair();
+    earlier.run(|keys| {
+        keys.op.node = NodeId(0);
+        add(keys, 1)
+    });
+    wiped.run(|keys| add(keys, 2).and_then(|()| keys.start_group(GROUP, GroupStart::Unseen, None)));
+    exchange(&mut wiped, &mut earlier);
+    let keys = wiped.keys();
+    let lag = keys.group_lag(GROUP, &keys.group(GROUP).unwrap().unwrap(), &keys.stream_summary(KEY).unwrap());
+    assert_eq!(lag.unwrap().lag, Some(1));
+}
+
+#[test]
 fn new_start_of_a_group_wins_against_a_concurrent_delivery() {
     let [mut here, mut there] = pair();
     here.run(|keys| start(keys).and_then(|()| add(keys, 1)));

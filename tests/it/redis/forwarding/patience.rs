@@ -108,8 +108,8 @@ async fn pops_time_out_without_a_primary() {
     let [mut brief, mut patient] = [successor; 2].map(|node| nodes.client(node));
     patient.send(&encode("BLPOP q 0"));
     let pops = "BLPOP q 0.01; BRPOP p q 0.01; BLMPOP 0.01 1 q LEFT; BLMOVE q p LEFT LEFT 0.01; BRPOPLPUSH q p 0.01; \
-                BZPOPMIN z 0.01; BZPOPMAX z 0.01; BZMPOP 0.01 1 z MIN";
-    assert_eq!(brief.pipeline(pops), ["*-1"; 8]);
+                BZPOPMIN z 0.01; BZPOPMAX z 0.01; BZMPOP 0.01 1 z MIN; XREADGROUP GROUP block c BLOCK 10 STREAMS s >";
+    assert_eq!(brief.pipeline(pops), ["*-1"; 9]);
     nodes.cluster.heal();
     brief.call("RPUSH q job");
     assert_eq!(patient.reply(), json!(["q", "job"]));

@@ -181,7 +181,10 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         &[at(GARBAGE, "RecordClass::Dead(at) if «!legacy::needs_tombstones(key)»", "false")],
     ),
     // Writing bulk removals.
-    one("clearing-by-time", &[at(REMOVAL_WRITE, "if «entry.writable < MinProtocol::V5»", "true")]),
+    one(
+        "clearing-by-time",
+        &[at(REMOVAL_WRITE, "if «entry.writable.max(self.kind.min_protocol()) < MinProtocol::V5»", "true")],
+    ),
     one("bulk-removal-records-no-resets", &[at(REMOVAL_WRITE, "«self.remover == Remover::Client»", "false")]),
     one(
         "bulk-removal-carries-no-resets",

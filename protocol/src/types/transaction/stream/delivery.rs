@@ -24,7 +24,7 @@ pub struct GroupDelivery {
 
 /// A lane that a group has not passed. Its remaining entries may have been removed.
 pub(super) struct OpenLane {
-    lane: Lane,
+    pub(super) lane: Lane,
     /// No undelivered entry has a smaller id.
     pub(super) next: StreamId,
     /// At least so many entries come before `next`.

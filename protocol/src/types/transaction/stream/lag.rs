@@ -57,7 +57,8 @@ impl Keyspace<'_> {
         let open = self.open_lanes(at, group, &stream.state)?;
         let mut nodes = stream.state.lanes.iter().map(|lane| lane.node);
         let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-        if has_several_nodes {
+        // The entries of a wiped node can be late, too.
+        if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
             // The lanes count removed entries, too, and those that the group was told to skip.
             let present = match open.iter().map(|open| open.next).min() {
                 Some(next) => stream.length - self.entries_before(at.key, next)?,
