@@ -77,7 +77,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for load in small_keys(few).iter().chain(&large_keys(many)) {
         compare(bench, &systems, load, CLIENTS)?;
     }
-    for load in [sorted_sets(few, many), bitmaps()].concat() {
+    for load in [sorted_sets(few, many), bitmaps()].into_iter().flatten().chain([hyperloglog()]) {
         compare(bench, &systems, &load, CLIENTS)?;
     }
     compare_queues(bench, &systems)?;
@@ -170,6 +170,17 @@ fn bitmaps() -> [RespLoad; 2] {
         range: 1,
         fill: (format!("SETBIT bits{bytes} {} 1", 8 * bytes - 1), 1),
     })
+}
+
+/// The filled HyperLogLog is dense, and so has its full size.
+fn hyperloglog() -> RespLoad {
+    let command = format!("PFADD visitors {RANDOM}");
+    RespLoad {
+        name: "PFADD on one HyperLogLog of 12 KB".to_owned(),
+        fill: (format!("PFADD visitors{}", format!(" {KEY}").repeat(100)), 5_000),
+        command,
+        range: 1_000_000_000,
+    }
 }
 
 fn compare_queues(bench: &mut Bench, systems: &[System]) -> Result<()> {

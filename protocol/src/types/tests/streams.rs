@@ -136,6 +136,22 @@ fn write_of_a_note_keeps_the_value_of_a_hidden_one() {
     }
 }
 
+/// A full disk admits only such changes.
+#[test]
+fn consuming_and_removing_entries_count_as_removals() {
+    let [mut node, _] = pair();
+    let only_removes = |node: &TestNode, commands: fn(&mut Keyspace<'_>) -> Result<(), KeyspaceError>| {
+        let mut keys = node.keys();
+        commands(&mut keys).unwrap();
+        keys.into_changes().unwrap()[0].1.only_removes()
+    };
+    assert!(!only_removes(&node, start));
+    node.run(|keys| start(keys).and_then(|()| add(keys, 1)));
+    assert!(!only_removes(&node, |keys| add(keys, 2)));
+    assert!(only_removes(&node, |keys| keys.put_pending(GROUP, id(1), &PendingEntry::new(b"c", 0, 1))));
+    assert!(only_removes(&node, |keys| keys.delete_entry(KEY, id(1)).map(drop)));
+}
+
 /// Later releases must read these bytes.
 #[test]
 fn records_have_their_golden_bytes() {

@@ -129,7 +129,7 @@ impl Keyspace<'_> {
     }
 
     /// Notes that a consumer was seen now, and creates it if it is missing. Each op that gives it a pending entry must do so:
-    /// a concurrent removal of the consumer then leaves no entry without one.
+    /// a concurrent removal of the consumer then does not take it.
     pub fn see_consumer(&mut self, at: GroupName<'_>, consumer: &[u8]) -> Result<()> {
         self.put_note(at.key, &at.note(NoteKind::Consumer, consumer), &self.now().0)
     }
