@@ -35,7 +35,7 @@ use self::refusal::refuse;
 use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
 use crate::security::tls::Acceptor;
-pub use express::ExpressLane;
+pub use express::ExpressThread;
 pub use files::raise_open_files;
 pub use http::serve;
 pub use local::LocalFilter;
@@ -62,7 +62,7 @@ pub struct ListenOptions {
     pub stop_grace: Duration,
     /// The threads that serve the connections; without them, the runtime that calls [`serve_protocol`].
     pub workers: Option<Arc<Workers>>,
-    pub express: Option<ExpressLane>,
+    pub express: Option<ExpressThread>,
     /// Accepts connections on these addresses of this machine only.
     pub only_local: Option<LocalFilter>,
     /// Provides the TLS configuration; without it, connections are not encrypted.
@@ -155,7 +155,7 @@ pub async fn serve_protocol<P: WireProtocol>(
             let server = server.clone();
             match &options.express {
                 None => server.spawn(stream, options.workers.as_deref(), &mut connections),
-                Some(lane) => drop(connections.spawn(server.sort(stream, lane.clone()))),
+                Some(express) => drop(connections.spawn(server.sort(stream, express.clone()))),
             }
         } else {
             options.metrics.refused.inc();
@@ -199,13 +199,13 @@ impl<P: WireProtocol> Server<P> {
         tasks.spawn_on(connection, workers.next());
     }
 
-    /// Serves a connection in the express lane or on an ordinary thread.
-    async fn sort(mut self, stream: TcpStream, lane: ExpressLane) {
+    /// Serves a connection on the express thread or on an ordinary one.
+    async fn sort(mut self, stream: TcpStream, express: ExpressThread) {
         let is_express = tokio::select! {
-            is_express = lane.takes(&stream) => is_express,
+            is_express = express.takes(&stream) => is_express,
             _ = self.stopping.wait_for(|stop| *stop) => false,
         };
-        let workers = if is_express { Some(lane.workers) } else { self.options.workers.clone() };
+        let workers = if is_express { Some(express.workers) } else { self.options.workers.clone() };
         // If the listener cuts this task, the set ends the connection.
         let mut task = JoinSet::new();
         self.spawn(stream, workers.as_deref(), &mut task);

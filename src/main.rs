@@ -15,7 +15,7 @@ use std::time::Duration;
 use causeway::cli;
 use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
 use causeway::http::{self, HttpOptions};
-use causeway::listen::{ExpressLane, Workers};
+use causeway::listen::{ExpressThread, Workers};
 use causeway::node::{self, AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics};
 use causeway::observability::telemetry::{Telemetry, TelemetryError};
@@ -166,8 +166,8 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
-    let roles = running.handle.role_report().takes_part().then(start_role_lane).transpose()?;
-    let role_runtime = roles.as_ref().and_then(|lane| lane.workers.runtimes().next());
+    let roles = running.handle.role_report().takes_part().then(start_role_thread).transpose()?;
+    let role_runtime = roles.as_ref().and_then(|express| express.workers.runtimes().next());
     let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
     let (stop, _) = watch::channel(false);
     let workers = Workers::start("serve", available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
@@ -198,9 +198,9 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
 }
 
 /// Starts the thread that asks for role reports and gives them. If these waited behind clients, a busy node would seem cut off.
-fn start_role_lane() -> Result<ExpressLane, StartError> {
+fn start_role_thread() -> Result<ExpressThread, StartError> {
     let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
-    Ok(ExpressLane { mark: replication::ROLE_MARK, workers: workers.into() })
+    Ok(ExpressThread { mark: replication::ROLE_MARK, workers: workers.into() })
 }
 
 /// Waits for a signal, then stops the node. Returns whether all work in progress was finished.

@@ -8,7 +8,7 @@ use causeway::budget::Budget;
 use causeway::config::{Config, PeerListen};
 use causeway::console;
 use causeway::http::{self, HttpOptions};
-use causeway::listen::{self, ExpressLane, ListenOptions, ListenerEnd, LocalFilter, Workers};
+use causeway::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway::node::NodeHandle;
 use causeway::observability::metrics::watches::{self, LimitWatch};
 use causeway::redis::scripts::ScriptLimits;
@@ -91,7 +91,7 @@ pub(super) fn serve(
     config: &Config,
     listeners: Listeners,
     parts: ServerParts,
-    roles: Option<&ExpressLane>,
+    roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
     let ServerParts { node, registry, mut api, endpoint, tls, stop, workers } = parts;
     let [bodies, redis_bodies] = port_budgets(config, config.max_bodies_bytes, api.limits.largest_request_bytes());

@@ -1,4 +1,4 @@
-//! The express lane: a thread for the few connections whose requests must not wait behind those of clients.
+//! The express thread serves the few connections whose requests must not wait behind those of clients.
 //!
 //! Such a connection may share its port with clients, and must not touch their threads even for its handshake. So it shows a
 //! mark in its first packet. The mark only chooses the thread, and gives no right.
@@ -16,12 +16,12 @@ const SEARCHED_BYTES: usize = 1024;
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
-pub struct ExpressLane {
+pub struct ExpressThread {
     pub mark: &'static str,
     pub workers: Arc<Workers>,
 }
 
-impl ExpressLane {
+impl ExpressThread {
     pub(super) async fn takes(&self, stream: &TcpStream) -> bool {
         let mut first = vec![0; SEARCHED_BYTES];
         let Ok(Ok(length)) = timeout(PATIENCE, stream.peek(&mut first)).await else { return false };
