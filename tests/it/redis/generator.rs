@@ -72,10 +72,11 @@ const HYPERLOGLOG_FORMS: &str = "
     expire 2.1|2.2 S, rename|copy 2.1|2.2 2.2|2.3, set|sadd 2.3 V";
 
 /// Streams. `@` is a stream, `!` a new id, `%` a recent id, `^` a bound, `&` a group, and `?` a consumer. No id comes from a clock.
+/// `MINID ~` takes no recent id, because Redis goes by the deleted entries that its block still holds.
 const STREAM_FORMS: &str = "
     xadd @ ! f V, xadd @ ! f V [a+V], xadd @ ! f V, xadd @ ! f V, xadd @ ! f V, xadd @ % f V, xlen @, xdel @ % [%],
     xadd @ [nomkstream|maxlen+I|maxlen+~+I|minid+=+%|limit+I] ! f V, xrange|xrevrange @ ^ ^ [count+I],
-    xtrim @ maxlen+I|maxlen+=+7|maxlen+~+I|minid+%|minid+~+%|limit+I|maxlen+~+0+limit+I|minid+%+limit+I,
+    xtrim @ maxlen+I|maxlen+=+7|maxlen+~+I|minid+%|minid+~+999999|limit+I|maxlen+~+0+limit+I|minid+%+limit+I,
     xsetid @ % [entriesadded+9|entriesadded+0|entriesadded+-1|maxdeletedid+%], xack @ & % [%],
     xread [count+I|count+1|count+2|noack] streams @+%|x+w+%+%|@+$|@+>, xreadgroup group & ? count 1|2 streams @ >,
     xreadgroup group & ? [count+I|noack] streams @+>|x+w+>+>, xreadgroup group & ? streams @ >,

@@ -71,6 +71,8 @@ async fn long_run_of_histories_gets_the_replies_of_redis() {
 async fn chosen_ids_trims_and_scripts_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let mut commands = vec!["XADD x 9000000000000 f v", "XGROUP CREATE x g 0"];
+    commands.extend(["XADD w 1-* f v"].repeat(100));
+    commands.extend(["XTRIM w MINID ~ 1-50", "XADD w 2 f v", "XTRIM w MINID ~ 2"]);
     commands.extend(["XADD x MAXLEN ~ 150 * f v", "XLEN x"].repeat(400));
     commands.extend(["XADD x * f v"].repeat(5_000));
     commands.extend([
