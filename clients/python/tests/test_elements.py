@@ -24,12 +24,12 @@ def client(shared: Cluster) -> Iterator[Client]:
         yield client
 
 
-def redis(cluster: Cluster, command: str, key: str, *arguments: bytes) -> None:
-    """Run a command whose reply is a number or a string at the first node."""
+def redis(cluster: Cluster, command: str, key: str, *arguments: bytes, reply_type: bytes = b":") -> None:
+    """Run a command at the first node, and check the type of its reply."""
     words = [command.encode(), key.encode(), *arguments]
     with socket.create_connection(("127.0.0.1", cluster.nodes[0].redis_port), PATIENCE_SECONDS) as connection:
         connection.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words))
-        assert connection.recv(1) in (b":", b"$")
+        assert connection.recv(1) == reply_type
 
 
 def test_fields_are_any_bytes(shared: Cluster, client: Client, key: str) -> None:
@@ -64,7 +64,7 @@ def test_sorted_set_is_listed_by_score(shared: Cluster, client: Client, key: str
 
 
 def test_stream_is_listed_with_its_fields(shared: Cluster, client: Client, key: str) -> None:
-    redis(shared, "XADD", key, b"7", b"f", b"\xff")
+    redis(shared, "XADD", key, b"7", b"f", b"\xff", reply_type=b"$")
     session = client.session()
     assert list(session.elements(key)) == [Element(b"7-0", fields=((b"f", b"\xff"),))]
     assert session.read_bytes(key)[0].stream
