@@ -90,6 +90,11 @@ impl ClientSession {
         self.grant.as_ref().is_none_or(|grant| grant.has(scope))
     }
 
+    /// Takes what a command has left in the session if it has waited.
+    pub(super) fn take_blocked(&mut self) -> Option<Arc<BlockedPop>> {
+        if let Unfinished::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
+    }
+
     pub(super) fn skips_reply(&self) -> bool {
         self.reply_mode == ReplyMode::SkipOne
     }

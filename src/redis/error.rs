@@ -74,6 +74,7 @@ impl CommandError {
 pub(super) const SYNTAX: CommandError = error("syntax error");
 pub(super) const NOT_AN_INTEGER: CommandError = error("value is not an integer or out of range");
 pub(super) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
+pub(super) const NO_SUCH_KEY: CommandError = error("no such key");
 pub(super) const OVERFLOW: CommandError = error("increment or decrement would overflow");
 
 pub(super) const fn error(message: &'static str) -> CommandError {

@@ -75,11 +75,6 @@ pub(super) fn timeout_in_millis(text: &[u8]) -> Result<Duration> {
     }
 }
 
-/// Takes what the command has left in the session if it has waited.
-pub(super) fn take_blocked(call: &mut Call) -> Option<Arc<BlockedPop>> {
-    if let Unfinished::Pop(blocked) = call.session.unfinished.take()? { Some(blocked) } else { None }
-}
-
 /// Lets the command wait, in its old place if it has one.
 pub(super) fn wait(
     call: &mut Call,
@@ -105,7 +100,7 @@ pub(super) fn take_first(
     take: impl FnOnce(&mut Call, &str) -> Result<Reply>,
 ) -> Result<Option<Reply>> {
     let timeout = timeout.filter(|_| call.transaction.is_none());
-    let blocked = take_blocked(call);
+    let blocked = call.session.take_blocked();
     let awaited = Awaited::Element(kind);
     let waiter = blocked.as_ref().map(|pop| &pop.waiter);
     let queues = timeout.is_some() && call.turn.queues_waiters;

@@ -1,7 +1,7 @@
 //! Keys of any type.
 
 use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, SYNTAX, error};
+use crate::redis::error::{CommandError, NO_SUCH_KEY, Result, SYNTAX, error};
 use crate::redis::reply::{OK, Reply};
 use crate::types::{DataType, Outline};
 
@@ -39,7 +39,7 @@ pub(super) fn renamenx(call: &mut Call) -> Result<Reply> {
 
 fn rename_key(call: &mut Call, may_replace: bool) -> Result<bool> {
     let (from, to) = (call.key()?, call.key()?);
-    call.keys.outline(&from)?.ok_or(error("no such key"))?;
+    call.keys.outline(&from)?.ok_or(NO_SUCH_KEY)?;
     Ok(from != to && move_key(call, &from, &to, may_replace)?)
 }
 

@@ -6,7 +6,7 @@ use super::blocking::{self, take_first};
 use super::ordered::{self, RangeRemoval, Ranks, take_end};
 use crate::redis::call::Call;
 use crate::redis::element_list::{Columns, Grouping};
-use crate::redis::error::{Result, SYNTAX, error, wrong_arity};
+use crate::redis::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::List;
 use crate::types::{Element, End, Span};
@@ -75,7 +75,7 @@ pub(super) fn lindex(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn lset(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    call.keys.collection(&key, List)?.ok_or(error("no such key"))?;
+    call.keys.collection(&key, List)?.ok_or(NO_SUCH_KEY)?;
     let (index, value) = (call.integer()?, call.bytes()?);
     let element = at(call, &key, index)?.ok_or(error("index out of range"))?;
     call.keys.put_element(&key, List, &element.name, value)?;

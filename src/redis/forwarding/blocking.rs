@@ -76,7 +76,7 @@ fn has_more_than(keys: &Keyspace, key: &str, awaited: &Awaited, count: usize) ->
 
 /// Lets the next step wait if it has found nothing. A command that has waited before keeps its place and its deadline.
 pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awaited: Option<AwaitedKeys>) {
-    let mut earlier = if let Some(Unfinished::Pop(pop)) = result.session.unfinished.take() { Some(pop) } else { None };
+    let mut earlier = result.session.take_blocked();
     if let Some(served) = earlier.take_if(|_| result.finished > 0) {
         served.waiter.leave();
     }

@@ -49,16 +49,12 @@ pub(super) fn event_name(element: &ElementEntry) -> Option<&'static str> {
 }
 
 impl Entry {
-    /// Iterates over the ids that the entry adds to a stream.
-    pub fn added_ids(&self) -> impl Iterator<Item = StreamId> {
-        let elements = if self.collection_type() == Some(CollectionType::Stream) { &self.elements[..] } else { &[] };
-        let added = elements.iter().filter(|element| !element.name.is_note() && !element.is_removal());
-        added.map(|element| StreamId::of_name(element.name.as_bytes()))
-    }
-
-    /// Returns how many of the [added ids](Self::added_ids) are not after the last id of a concurrent write. `before` has the records
-    /// of the entry's elements.
+    /// Returns how many of the ids that the entry adds to a stream are not after the last id of a concurrent write.
+    /// `before` has the records of the entry's elements.
     pub(crate) fn late_ids(&self, before: &[Siblings]) -> u64 {
+        if self.collection_type() != Some(CollectionType::Stream) {
+            return 0;
+        }
         let mut records = self.elements.iter().zip(before);
         let Some((write, record)) = records.find(|(element, _)| NoteKind::at(&element.name) == Some(NoteKind::State))
         else {
@@ -66,6 +62,7 @@ impl Entry {
         };
         let concurrent = record.iter().filter(|sibling| !write.replaces.contains(&sibling.dot));
         let last = concurrent.map(bytes).filter_map(decode_note).map(|state: StreamState| state.last_id).max();
-        self.added_ids().filter(|id| Some(*id) <= last).count() as u64
+        let added = self.elements.iter().filter(|element| !element.name.is_note() && !element.is_removal());
+        added.filter(|element| Some(StreamId::of_name(element.name.as_bytes())) <= last).count() as u64
     }
 }

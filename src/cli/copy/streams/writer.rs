@@ -56,7 +56,7 @@ impl<'a> StreamWriter<'a> {
         }
     }
 
-    /// The groups get their positions last. A node would deliver the entries that it gets afterwards, whatever their ids.
+    /// The groups get their positions last, when the stream has all its entries.
     pub(super) fn finish(mut self, stream: &SourceStream, groups: &[SourceGroup]) -> Commands {
         let last = stream.last_id.to_string().into_bytes();
         // `XSETID` refuses values beyond these bounds.

@@ -1,8 +1,8 @@
 //! Adding, listing and removing the entries of a stream.
 
-use super::{NO_SUCH_KEY, entries_reply, exists, id_part, parse_id, range_end, range_start, take_count, take_ids};
+use super::{entries_reply, exists, id_part, parse_id, range_end, range_start, take_count, take_ids};
 use crate::redis::call::Call;
-use crate::redis::error::{Result, SYNTAX, error, wrong_arity};
+use crate::redis::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::redis::reply::{OK, Reply};
 use crate::types::{End, NewId, StreamId};
 

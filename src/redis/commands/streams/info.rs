@@ -2,10 +2,10 @@
 
 use super::entries::BLOCK_ENTRIES;
 use super::pending::{PendingCounts, idle_ms};
-use super::{NO_SUCH_KEY, RowBudget, entries_reply, exists, group_of_stream, help, misused_subcommand};
+use super::{RowBudget, entries_reply, exists, group_of_stream, help, misused_subcommand};
 use crate::redis::call::Call;
 use crate::redis::commands::server::subcommand_error;
-use crate::redis::error::Result;
+use crate::redis::error::{NO_SUCH_KEY, Result};
 use crate::redis::reply::Reply;
 use crate::types::{ConsumerGroup, End, GroupLag, GroupName, KeyspaceError, StreamId, StreamSummary};
 

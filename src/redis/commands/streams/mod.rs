@@ -18,7 +18,6 @@ use crate::types::key_name::name_of;
 use crate::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
 
 const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
-const NO_SUCH_KEY: CommandError = error("no such key");
 /// About the memory of a pending entry, a consumer or a group in a reply, besides its name.
 const ROW_BYTES: usize = 256;
 

@@ -39,7 +39,7 @@ struct StreamRead<'a> {
 impl<'a> StreamRead<'a> {
     /// Takes all arguments but the ids.
     fn take(call: &mut Call<'a, '_>, is_for_group: bool) -> Result<Self> {
-        let mut read = Self { blocked: blocking::take_blocked(call), ..Self::default() };
+        let mut read = Self { blocked: call.session.take_blocked(), ..Self::default() };
         loop {
             match (&*call.option().ok_or(SYNTAX)?, call.args.len()) {
                 ("block", 1..) if call.is_in_script => {

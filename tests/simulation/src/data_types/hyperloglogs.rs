@@ -1,7 +1,5 @@
 //! Scenarios for HyperLogLogs. They have the deliveries and faults of the other types, but their own key, commands and oracle.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use causeway_checker::Report;
 use causeway_checker::data_types::{FOREVER, Millis};
 use causeway_checker::hyperloglogs::{ElementMask, HllCommand, HllOracle, HllReading, HllRequest};
@@ -13,7 +11,7 @@ use fastrand::Rng;
 use super::clients::Submission;
 use super::ports::{LIMITS, READABLE, ttl};
 use super::scenario::{Forms, Move, Types, TypesScenario, generate_with};
-use super::{Judgement, SmallCluster};
+use super::{Judgement, SmallCluster, violation_of};
 use crate::recorder::Record;
 use crate::schedule::pick;
 
@@ -30,8 +28,7 @@ pub fn generate(seed: u64) -> TypesScenario {
 /// `only` has the indices of the moves to make.
 pub fn play(scenario: &TypesScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
     let mut run = HllRun { cluster: SmallCluster::new(scenario, traced), oracle: HllOracle::default() };
-    let outcome = catch_unwind(AssertUnwindSafe(|| run.play(scenario, only)));
-    let violation = outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err);
+    let violation = violation_of(|| run.play(scenario, only));
     let checked = [("states with concurrent HyperLogLogs", run.oracle.unions)].into();
     (run.cluster.record, Report { violations: violation.into_iter().collect(), checked })
 }

@@ -59,14 +59,19 @@ struct SmallCluster {
 /// Plays a scenario until its first violation. The same scenario gives the same record.
 pub fn play(scenario: &TypesScenario, traced: bool) -> (Record, Report) {
     let mut stage = SmallCluster::new(scenario, traced);
-    let outcome = catch_unwind(AssertUnwindSafe(|| stage.run(scenario)));
-    let violation = outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err);
+    let violation = violation_of(|| stage.run(scenario));
     let SmallCluster { oracles, record, .. } = stage;
     let checked = [
         ("states, by all rules", oracles.iter().map(|oracle| oracle.exact_states).sum()),
         ("states with conflicts of release 0.2.0", oracles.iter().map(|oracle| oracle.inexact_states).sum()),
     ];
     (record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
+}
+
+/// Returns the violation that ends a run. A panic counts as one.
+fn violation_of(run: impl FnOnce() -> Judgement) -> Option<Violation> {
+    let outcome = catch_unwind(AssertUnwindSafe(run));
+    outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err)
 }
 
 impl SmallCluster {

@@ -4,8 +4,6 @@
 mod port;
 mod scenario;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use causeway_checker::Report;
 use causeway_checker::data_types::{OpIdentity, OpMask};
 use causeway_checker::streams::{EntryId, StreamCommand, StreamExecution, StreamOracle, StreamProbe, StreamReply};
@@ -15,7 +13,7 @@ pub use scenario::{StreamMove, StreamScenario, generate};
 
 use super::clients::Submission;
 use super::scenario::{Move, TypesScenario};
-use super::{BEGIN_MS, Judgement, SmallCluster, bits, located};
+use super::{BEGIN_MS, Judgement, SmallCluster, bits, located, violation_of};
 use crate::recorder::Record;
 use crate::session::dot;
 
@@ -54,8 +52,7 @@ pub fn play(scenario: &StreamScenario, only: Option<&[usize]>, traced: bool) -> 
         judged: vec![None; layout.nodes],
         delivered: vec![(0, 0); layout.nodes],
     };
-    let outcome = catch_unwind(AssertUnwindSafe(|| stage.run(scenario, only)));
-    let violation = outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err);
+    let violation = violation_of(|| stage.run(scenario, only));
     let checked = [("states of a stream", stage.oracle.states())];
     (stage.cluster.record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
 }
