@@ -3,9 +3,10 @@
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::causality::{Hlc, WallMs};
 use crate::replica::{Replaces, Write};
-use crate::types::CollectionType::{Hash, Set};
+use crate::types::CollectionType::{Hash, Set, Stream};
 use crate::types::{
-    Change, ClientKnowledge, Entry, EntryWriter, ExpiryChange, Horizon, MinProtocol, Name, NextOp, Ttl,
+    Change, ClientKnowledge, Entry, EntryWriter, ExpiryChange, Horizon, Keyspace, MinProtocol, Name, NewId, NextOp,
+    StreamId, Ttl,
 };
 
 const SHORT: Ttl = Ttl::Millis(10);
@@ -15,11 +16,15 @@ const HORIZON: Horizon = Horizon { majority: LATER, all: LATER };
 
 /// Returns the entry that removes the node's garbage, if it has any.
 fn removal(node: &TestNode) -> Option<Entry> {
+    removal_among(node, node.records.elements.keys().cloned().collect())
+}
+
+fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let records = &node.records;
     let next = NextOp { origin: None, counter: 1, hlc: Hlc::at(LATER), now: LATER };
     let seen = ClientKnowledge { context: None, held: &Default::default(), ancestry: &Default::default() };
     let mut writer = EntryWriter { next, records, seen, writable: MinProtocol::V5, budgets: Default::default() };
-    let change = Change::RemoveExpired(records.elements.keys().cloned().collect());
+    let change = Change::RemoveExpired(found);
     Some(writer.entry(KEY.into(), change, &records.key, || Some(HORIZON)).ok().unwrap()?.entry)
 }
 
@@ -88,4 +93,18 @@ fn removal_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
     b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, SHORT)));
     let names = removal(b).unwrap().elements.into_iter().map(|element| element.name);
     assert_eq!(Vec::from_iter(names), [Name::new(Hash, b"expired")]);
+}
+
+#[test]
+fn notes_of_a_stream_stay_for_an_entry_that_the_search_missed() {
+    let [a, _] = &mut pair();
+    let add = |keys: &mut Keyspace<'_>, ms| {
+        keys.add_entry(KEY, NewId::Exact(StreamId { ms, sequence: 0 }), [&b"f"[..], b"v"].into_iter())
+    };
+    let takes_note = |entry: Option<Entry>| entry.unwrap().elements.iter().any(|element| element.name.is_note());
+    a.run(|keys| add(keys, 1).and(add(keys, 2)).and(keys.renew(KEY, SHORT)));
+    let found = Vec::from_iter(a.records.elements.keys().cloned());
+    a.run(|keys| add(keys, 3).and(keys.remove_element(KEY, Stream, found[0].short().unwrap())));
+    assert!(!takes_note(removal_among(a, found)));
+    assert!(takes_note(removal(a)));
 }

@@ -1,7 +1,8 @@
 //! Garbage: the siblings and elements that no reader sees any more, and when a node may remove them.
 //!
 //! A removal must change nothing that readers see. So the newest value of a key stays for as long as an older one, which the
-//! Redis port would show in its place. The heads of a collection never go before its elements.
+//! Redis port would show in its place. The heads of a collection never go before its elements, nor the notes of a stream
+//! before its entries.
 
 use super::legacy::clearing::Clearing;
 use super::legacy::{forms as legacy, old_keys};
@@ -96,6 +97,14 @@ impl DueGarbage {
     pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
         let has_legacy = self.0.iter().any(|garbage| matches!(garbage, Garbage::Legacy(_)));
         self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !has_legacy
+    }
+
+    /// Whether it has entries of a stream that this tally counts.
+    pub(crate) fn takes_entries_of(&self, tally: &Tally) -> bool {
+        self.0.iter().any(|garbage| {
+            let Garbage::Lives { kind: kind @ CollectionType::Stream, before } = *garbage else { return false };
+            tally.groups_of(kind).any(|group| matches!(group.class, RecordClass::Live(since) if since < before))
+        })
     }
 
     /// Whether elements may be among it.

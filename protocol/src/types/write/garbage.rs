@@ -20,8 +20,15 @@ pub(super) fn remove(
             names.retain(|name| name.kind() != kind);
         }
     }
+    let notes = Vec::from_iter(names.extract_if(.., |name| name.is_note()));
     for name in names {
         remove_element(&mut entry, &garbage, name)?;
+    }
+    // An entry may have come since the names were found. If a late renewal shows it again, no group finds it without the notes.
+    if !notes.is_empty() && !garbage.takes_entries_of(&entry.tally_after()) {
+        for name in notes {
+            remove_element(&mut entry, &garbage, name)?;
+        }
     }
     let tally = entry.tally_after();
     let takes_elements = !entry.elements.is_empty() || !entry.removals.is_empty();
