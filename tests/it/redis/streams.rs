@@ -89,6 +89,39 @@ async fn many_pending_entries_come_and_go_in_parts() {
 }
 
 #[tokio::test]
+async fn reads_claims_and_trims_go_on_after_their_limit_of_entries() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let [mut reader] = waiters(node.port, ["XREAD BLOCK 0 STREAMS s $"]).await;
+    client.call(&format!("MULTI; {}EXEC; XGROUP CREATE s g 0", "XADD s * f v; ".repeat(1_001)));
+    assert_eq!(values(&reader.reply()).len(), 1_000);
+    add_many(&mut client, 15_384);
+    assert_eq!([deliver(&mut client).len(), deliver(&mut client).len()], [16_384, 1]);
+    assert_eq!(claim_twice(&mut client), [16_384, 1]);
+    client.expect("XTRIM s MAXLEN ~ 85; XTRIM s MAXLEN ~ 85", json!([10_000, 6_300]));
+}
+
+#[tokio::test]
+async fn reads_and_claims_go_on_after_their_limit_of_bytes() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    client.call("XGROUP CREATE s g 0 MKSTREAM");
+    for _ in 0..17 {
+        client.call(&format!("XADD s * f {}", "v".repeat(512 << 10)));
+    }
+    assert_eq!([deliver(&mut client).len(), deliver(&mut client).len()], [16, 1]);
+    assert_eq!(claim_twice(&mut client), [16, 1]);
+}
+
+/// Returns how many entries each call has claimed.
+fn claim_twice(client: &mut Client) -> [usize; 2] {
+    let first = client.call("XAUTOCLAIM s g other 0 0 COUNT 20000");
+    let second = client.call(&format!("XAUTOCLAIM s g other 0 {} COUNT 20000", first[0].as_str().unwrap()));
+    assert_eq!(second[0], "0-0");
+    [first, second].map(|reply| reply[1].as_array().unwrap().len())
+}
+
+#[tokio::test]
 async fn entry_has_the_limit_of_a_value() {
     let node = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100")]).await;
     let mut client = node.client();
