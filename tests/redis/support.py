@@ -87,16 +87,21 @@ def ask_port(port: int, *arguments: str, token: str = "") -> str:
     return until(answer)
 
 
+def agreed_primary(nodes: Sequence[Node], token: str = "") -> Node:
+    """Waits until these nodes all name the same one of them as the primary."""
+
+    def agreed() -> Node | None:
+        question = ("SENTINEL", "get-master-addr-by-name", "primary")
+        answers = {ask_port(node.redis_port, *question, token=token) for node in nodes}
+        return next((node for node in nodes if answers == {f"127.0.0.1\n{node.redis_port}"}), None)
+
+    return until(agreed)
+
+
 def primary_first(cluster: Cluster, token: str = "") -> list[Node]:
     """Waits until all nodes name the same primary. Returns the nodes, beginning with that one."""
-
-    def agreed() -> str | None:
-        question = ("SENTINEL", "get-master-addr-by-name", "primary")
-        answers = {ask_port(node.redis_port, *question, token=token) for node in cluster.nodes}
-        return answer if len(answers) == 1 and (answer := answers.pop()).startswith("127.0.0.1") else None
-
-    port = int(until(agreed).split()[1])
-    return sorted(cluster.nodes, key=lambda node: node.redis_port != port)
+    primary = agreed_primary(cluster.nodes, token)
+    return sorted(cluster.nodes, key=lambda node: node != primary)
 
 
 @contextmanager

@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from statistics import median
 from typing import NamedTuple, TextIO
 from zipfile import ZipFile
@@ -11,7 +11,7 @@ from zipfile import ZipFile
 import pytest
 
 from nodes import Cluster, Node, until
-from support import KITS, Tokens, ask_port, documented, installed_with, primary_first, running
+from support import KITS, Tokens, agreed_primary, ask_port, documented, installed_with, primary_first, running
 
 CLIENTS = ("Lettuce", "Jedis", "Spring")
 SWITCHES = 30
@@ -23,25 +23,21 @@ class JavaClients(NamedTuple):
     output: TextIO
     errors: TextIO
 
-    def until_at(self, nodes: Sequence[Node]) -> Node:
-        """Waits until all clients write at one of these nodes, and the subscriber is there, too."""
+    def until_at(self, node: Node) -> None:
+        """Waits until all clients write at this node, and the subscriber is there, too."""
         self.output.read()
         ports: dict[str, str] = {}
 
-        def meeting_place() -> Node | None:
+        def have_met() -> bool | None:
             ports.update(line.partition(" ")[::2] for line in self.output.read().splitlines())
-            for node in nodes:
-                if all(ports.get(name) == str(node.redis_port) for name in self.names):
-                    return (
-                        node
-                        if ask_port(node.redis_port, "PUBLISH", "shop/news", "1", token=self.token) == "1"
-                        else None
-                    )
-            return None
+            if any(ports.get(name) != str(node.redis_port) for name in self.names):
+                return None
+            return ask_port(node.redis_port, "PUBLISH", "shop/news", "1", token=self.token) == "1" or None
 
-        with suppress(TimeoutError):
-            return until(meeting_place)
-        pytest.fail(f"{ports}, and not one of {[node.redis_port for node in nodes]}: {self.errors.read()[-2000:]}")
+        try:
+            until(have_met)
+        except TimeoutError:
+            pytest.fail(f"{ports}, and not {node.redis_port}: {self.errors.read()[-2000:]}")
 
 
 @contextmanager
@@ -66,13 +62,15 @@ def java_clients(cluster: Cluster, token: str = "", names: Sequence[str] = CLIEN
 def switch(cluster: Cluster, clients: JavaClients, fault: str) -> float:
     """Takes the primary away and brings it back. Returns how long the clients took to its successor."""
     old, *others = primary_first(cluster, clients.token)
-    clients.until_at([old])
+    clients.until_at(old)
     began = time.monotonic()
     if fault == "drain":
         old.drain(True)
     else:
         old.kill()
-    new = clients.until_at(others)
+    # For a moment, both other nodes can claim the role, and all clients can be at the one that gives up.
+    new = agreed_primary(others, clients.token)
+    clients.until_at(new)
     seconds = time.monotonic() - began
     if fault == "drain":
         old.drain(False)
@@ -103,7 +101,7 @@ def test_spring_with_read_from_follows_with_a_token_for_a_prefix(guarded: Cluste
 def test_jedis_returns_from_a_node_that_has_lost_its_peers(cluster: Cluster) -> None:
     primary, lonely, _ = primary_first(cluster)
     with java_clients(cluster) as clients:
-        clients.until_at([primary])
+        clients.until_at(primary)
         with cluster.without(cluster.nodes.index(lonely)):
             until(lambda: f"Jedis {lonely.redis_port}" in clients.output.read() or None)
-            clients.until_at([primary])
+            clients.until_at(primary)
