@@ -67,6 +67,12 @@ impl Bench {
         Ok(directory)
     }
 
+    /// Returns the names and binaries of the measured build and of the baseline, if there is one.
+    pub fn builds(&self) -> Vec<(&'static str, PathBuf)> {
+        let baseline = self.options.baseline.clone().map(|binary| (BASELINE, binary));
+        [("causeway", self.options.binary.clone())].into_iter().chain(baseline).collect()
+    }
+
     pub fn wants(&self, case: &str) -> bool {
         self.options.cases.is_empty() || self.options.cases.iter().any(|part| case.contains(part))
     }

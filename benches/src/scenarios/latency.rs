@@ -19,8 +19,8 @@ use crate::systems::causeway::writes;
 use crate::systems::cluster::Cluster;
 
 const CLIENTS: usize = 64;
-/// The pause between two measurements.
-const PAUSE: Duration = Duration::from_millis(2);
+/// The pauses between measurements vary, or these would keep step with the pushes of a busy link.
+const MAX_PAUSE_MS: u64 = 10;
 
 pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     let directory = bench.directory()?;
@@ -38,7 +38,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     for (name, rate) in rates {
         let mut row = Row::new(&name);
         for _ in 0..bench.options.rounds {
-            one(bench, &cluster, &load, rate, &mut row)?;
+            measure(bench, &cluster, &load, rate.map(Pace::Open), &mut row)?;
             cluster.settle()?;
         }
         rows.push(row);
@@ -55,10 +55,17 @@ fn capacity(bench: &Bench, cluster: &Cluster, load: &Workload) -> Result<f64> {
     Ok(outcome.requests as f64 / began.elapsed().as_secs_f64())
 }
 
-fn one(bench: &Bench, cluster: &Cluster, load: &Workload, rate: Option<f64>, row: &mut Row) -> Result<()> {
+/// Without a pace, there is no load.
+pub(super) fn measure(
+    bench: &Bench,
+    cluster: &Cluster,
+    load: &Workload,
+    pace: Option<Pace>,
+    row: &mut Row,
+) -> Result<()> {
     let amount = Amount::Time(bench.slice());
     let (loaded, probed) = thread::scope(|scope| {
-        let loading = rate.map(|rate| scope.spawn(move || run(load, CLIENTS, Pace::Open(rate), amount)));
+        let loading = pace.map(|pace| scope.spawn(move || run(load, CLIENTS, pace, amount)));
         let probed = probe(cluster.nodes[0].port, cluster.nodes[1].port, bench.slice());
         (loading.map(|loading| loading.join().expect("a load ends with an error, not with a panic")), probed)
     });
@@ -95,7 +102,7 @@ fn probe(write_to: u16, read_from: u16, time: Duration) -> Result<Histogram<u64>
             let read = reader.exchange(request.as_bytes()).await?;
             ensure!(read.status == 200, "a session's read is answered {}", read.status);
             visible.saturating_record(acknowledged.elapsed().as_nanos() as u64);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(Duration::from_millis(1 + visible.len() % MAX_PAUSE_MS)).await;
         }
         Ok(visible)
     })

@@ -6,6 +6,7 @@ mod catch_up;
 mod collections;
 mod commands;
 mod copy;
+mod distance;
 mod expiry;
 mod failover;
 mod fan_out;
@@ -17,6 +18,7 @@ mod nodes;
 mod ordered;
 mod overload;
 mod reads;
+mod replicas;
 mod resp;
 mod siblings;
 mod streams;
@@ -63,6 +65,12 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "commands",
         about: "each Redis command on a thousand and a million elements, beside Valkey",
         run: commands::run_all,
+    },
+    Scenario { name: "replicas", about: "three nodes beside Valkey with two replicas", run: replicas::run_all },
+    Scenario {
+        name: "distance",
+        about: "three nodes 20 and 80 ms apart, with clients at each",
+        run: distance::run_all,
     },
     Scenario { name: "nodes", about: "writes on one or all of three nodes, until all have them", run: nodes::run_all },
     Scenario { name: "latency", about: "from acknowledgement to visible on another node", run: latency::run_all },

@@ -35,6 +35,32 @@ pub fn start_empty(name: &'static str, program: &Path, directory: &Path) -> Resu
     Ok(System { name, processes: vec![process], ports: vec![port] })
 }
 
+/// Starts Valkey with replicas. The primary is first.
+pub fn start_replicated(program: &Path, directory: &Path, replicas: usize) -> Result<System> {
+    let mut system = start_empty("valkey", program, &directory.join("primary"))?;
+    let primary = system.ports[0];
+    call(primary, "CONFIG SET repl-diskless-sync-delay 0")?;
+    for index in 0..replicas {
+        let replica = start_empty("valkey", program, &directory.join(format!("replica{index}")))?;
+        call(replica.ports[0], &format!("REPLICAOF 127.0.0.1 {primary}"))?;
+        system.processes.extend(replica.processes);
+        system.ports.extend(replica.ports);
+    }
+    until_replicated(&system)?;
+    Ok(system)
+}
+
+/// Waits until all replicas have the primary's writes on their disks.
+pub fn until_replicated(system: &System) -> Result<()> {
+    let replicas = system.ports.len() - 1;
+    let mut client = RespClient::connect(([127, 0, 0, 1], system.ports[0]).into(), PATIENCE)?;
+    // `WAITAOF` concerns the last write of its connection.
+    client.call("INCR mark")?;
+    let counts = client.call(&format!("WAITAOF 1 {replicas} 0"))?;
+    ensure!(counts[1] == replicas, "WAITAOF is answered {counts}");
+    Ok(())
+}
+
 /// Starts an empty Kvrocks, if it is installed.
 pub fn start_kvrocks(directory: &Path) -> Result<Option<System>> {
     let Some(program) = installed("kvrocks") else { return Ok(None) };

@@ -16,7 +16,7 @@ pub struct DistantSites {
     pub cluster: Cluster,
     /// Clients reach these ports without a delay.
     pub redis_ports: Vec<u16>,
-    _links: Vec<DelayedPort>,
+    links: Vec<DelayedPort>,
 }
 
 impl DistantSites {
@@ -40,7 +40,12 @@ impl DistantSites {
             redis::call(*port, "INCR hello")?;
         }
         cluster.settle()?;
-        Ok(Self { cluster, redis_ports, _links: links })
+        Ok(Self { cluster, redis_ports, links })
+    }
+
+    /// Returns the bytes that all relays have carried.
+    pub fn carried_bytes(&self) -> u64 {
+        self.links.iter().map(DelayedPort::carried_bytes).sum()
     }
 
     /// Waits until exactly one node is the primary, and returns its id.
