@@ -2,7 +2,7 @@
 
 use super::legacy::forms as legacy;
 use super::life::Life;
-use super::number::{self, precision_of};
+use super::number::{self, RecordResets, precision_of};
 use super::shown::{KeyValue, Port, ShownValue};
 use crate::causality::Dot;
 use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value};
@@ -62,7 +62,8 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
         Precision::Whole => base_of(key, port, precision),
         Precision::Decimal => base_of(key, port, precision_of_last_life(key, continued)),
     };
-    let has_base = base.is_some() || key.iter().any(|sibling| number::carried_base(key, sibling).is_some());
+    let resets = RecordResets::of(key);
+    let has_base = base.is_some() || key.iter().any(|sibling| resets.carried_base(sibling).is_some());
     let life_of = |sibling: &Sibling| match sibling.value {
         Value::Legacy(_) if !has_base => legacy::life_of_part(sibling),
         _ => life_of_member(key, sibling, continued),

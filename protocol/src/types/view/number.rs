@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::legacy::forms::old_part;
 use crate::causality::{Dot, Hlc};
-use crate::types::record::{ByteString, Number, Part, Precision, Sibling, Siblings};
+use crate::types::record::{ByteString, Number, Part, Precision, Reset, Sibling, Siblings};
 
 #[derive(Clone, Copy)]
 pub(super) struct WrittenNumber {
@@ -34,18 +34,30 @@ pub(crate) fn precision_of<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> P
     parts.map(|part| part.total.precision()).fold(Precision::Whole, Precision::max)
 }
 
-/// Returns the total of a part's run that resets have undone, if any has. The reset that saw most counts.
-pub(super) fn undone(record: &Siblings, dot: Dot, part: &Part) -> Option<Number> {
-    let resets = record.resets().filter(|reset| reset.concerns(dot, part));
-    Some(resets.max_by_key(|reset| reset.part.counter)?.total)
-}
+/// The resets of a record, by origin. A record has a part for each process that has added, so no part may search all of it.
+pub(super) struct RecordResets<'a>(Vec<&'a Reset>);
 
-/// Returns the base that a part [carries](Part::base), unless a reset has undone it.
-pub(super) fn carried_base(record: &Siblings, sibling: &Sibling) -> Option<WrittenNumber> {
-    let part = sibling.value.part()?;
-    let (hlc, number) = part.base?;
-    let base = WrittenNumber { hlc, dot: Some(sibling.dot.origin.dot(part.run)), number };
-    undone(record, sibling.dot, part).is_none().then_some(base)
+impl<'a> RecordResets<'a> {
+    pub(super) fn of(record: &'a Siblings) -> Self {
+        let mut resets = Vec::from_iter(record.resets());
+        resets.sort_by_key(|reset| reset.part.origin);
+        Self(resets)
+    }
+
+    /// Returns the total of a part's run that resets have undone, if any has. The reset that saw most counts.
+    pub(super) fn undone(&self, dot: Dot, part: &Part) -> Option<Number> {
+        let first = self.0.partition_point(|reset| reset.part.origin < dot.origin);
+        let of_origin = self.0[first..].iter().take_while(|reset| reset.part.origin == dot.origin);
+        Some(of_origin.filter(|reset| reset.concerns(dot, part)).max_by_key(|reset| reset.part.counter)?.total)
+    }
+
+    /// Returns the base that a part [carries](Part::base), unless a reset has undone it.
+    pub(super) fn carried_base(&self, sibling: &Sibling) -> Option<WrittenNumber> {
+        let part = sibling.value.part()?;
+        let (hlc, number) = part.base?;
+        let base = WrittenNumber { hlc, dot: Some(sibling.dot.origin.dot(part.run)), number };
+        self.undone(sibling.dot, part).is_none().then_some(base)
+    }
 }
 
 /// Returns the sum of the parts among `members`, on top of the newest base among them and `base`.
@@ -55,11 +67,12 @@ pub(super) fn sum<'a>(
     mut base: Option<WrittenNumber>,
 ) -> Number {
     let precision = precision_of(members.clone());
+    let resets = RecordResets::of(record);
     let mut sum = Number::ZERO;
     for member in members {
         if let Some(part) = member.value.part() {
-            sum = sum + part.total - undone(record, member.dot, part).unwrap_or(Number::ZERO);
-            base = newer(base, carried_base(record, member));
+            sum = sum + part.total - resets.undone(member.dot, part).unwrap_or(Number::ZERO);
+            base = newer(base, resets.carried_base(member));
         } else if let Some(number) = member.value.base(precision) {
             base = newer(base, Some(WrittenNumber { hlc: member.hlc, dot: Some(member.dot), number }));
         } else if let Some(total) = old_part(&member.value) {

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::number::{WrittenNumber, carried_base, newer, undone};
+use super::number::{RecordResets, WrittenNumber, newer};
 use crate::types::record::CollectionType::SortedSet;
 use crate::types::record::{Name, Number, Part, Score, Sibling, Siblings, Value};
 
@@ -106,16 +106,17 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     counted.sort_unstable_by_key(|sibling| sibling.dot);
     let mut sum = ExactSum::default();
     let mut newest = None;
+    let resets = RecordResets::of(record);
     for sibling in counted {
         if let Value::Score(score) = sibling.value {
             let number = ScoreChange::base(score);
             newest = newer(newest, Some(WrittenNumber { hlc: sibling.hlc, dot: Some(sibling.dot), number }));
         } else if let Some(part) = sibling.value.part() {
             ScoreChange::of_total(part.total).add_to(&mut sum);
-            if let Some(total) = undone(record, sibling.dot, part) {
+            if let Some(total) = resets.undone(sibling.dot, part) {
                 ScoreChange::of_total(total).negated().add_to(&mut sum);
             }
-            newest = newer(newest, carried_base(record, sibling));
+            newest = newer(newest, resets.carried_base(sibling));
         }
     }
     let base = newest.map_or(0.0, |base| f64::from_bits(base.number.truncated() as u64));

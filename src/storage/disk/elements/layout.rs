@@ -11,6 +11,8 @@
 
 use std::ops::{Bound, Range};
 
+use itertools::{EitherOrBoth, Itertools};
+
 use crate::causality::Origin;
 use crate::format;
 use crate::storage::disk::record::{self, RecordKey};
@@ -44,6 +46,21 @@ pub(super) enum ElementPlace {
 /// Whether a record may have only tombstones, or be in the reset index.
 pub(super) fn may_have_resets(name: &Name) -> bool {
     name.kind().has_increments() && !name.is_by_score() && !name.is_legacy()
+}
+
+/// Why the reset index lists an element.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ResetListing {
+    Carried,
+    Part(Origin),
+}
+
+/// Returns them in order, and none twice.
+fn listings(record: &Siblings) -> impl Iterator<Item = ResetListing> {
+    let mut all = Vec::from_iter(record.parts().map(|part| ResetListing::Part(part.dot.origin)));
+    all.extend(ResetNeed::Carried.applies_to(record).then_some(ResetListing::Carried));
+    all.sort_unstable();
+    all.into_iter().dedup()
 }
 
 fn is_tombstone(record: &Siblings) -> bool {
@@ -136,12 +153,14 @@ impl ElementPrefix {
 
     /// Returns the keys that a record has in the reset index.
     pub(super) fn listings(&self, name: &Name, record: &Siblings) -> Vec<Vec<u8>> {
-        let mut keys: Vec<_> =
-            record.parts().map(|part| self.part(name.kind(), part.dot.origin, name.as_bytes())).collect();
-        if ResetNeed::Carried.applies_to(record) {
-            keys.push(self.with(&[CARRIED, name.kind() as u8], name.as_bytes()));
+        listings(record).map(|listing| self.listing(name, listing)).collect()
+    }
+
+    fn listing(&self, name: &Name, listing: ResetListing) -> Vec<u8> {
+        match listing {
+            ResetListing::Carried => self.with(&[CARRIED, name.kind() as u8], name.as_bytes()),
+            ResetListing::Part(origin) => self.part(name.kind(), origin, name.as_bytes()),
         }
-        keys
     }
 
     /// Calls `put` with each record of the engine that changes with an element; `None` deletes one.
@@ -166,13 +185,12 @@ impl ElementPrefix {
                 put(&self.tombstone(name), None);
             }
         }
-        let old = self.listings(name, before);
-        let new = self.listings(name, after);
-        for key in old.iter().filter(|key| !new.contains(key)) {
-            put(key, None);
-        }
-        for key in new.iter().filter(|key| !old.contains(key)) {
-            put(key, Some(&[]));
+        for listing in listings(before).merge_join_by(listings(after), Ord::cmp) {
+            match listing {
+                EitherOrBoth::Left(old) => put(&self.listing(name, old), None),
+                EitherOrBoth::Right(new) => put(&self.listing(name, new), Some(&[])),
+                EitherOrBoth::Both(..) => {}
+            }
         }
     }
 }

@@ -76,7 +76,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one("oldest-reset-counts", &[at(NUMBER, "max_by_key(|reset| «reset.part.counter»)", "!reset.part.counter")]),
     one(
         "reset-leaves-a-carried-base",
-        &[at(NUMBER, "«carried_base(record, member)»", "carried_base(&Siblings::default(), member)")],
+        &[at(NUMBER, "«resets.carried_base(member)»", "RecordResets::of(&Siblings::default()).carried_base(member)")],
     ),
     one("context-write-becomes-a-base", &[at(COUNTER, "«!number.meta().is_apart»", "true")]),
     // Collections.
@@ -88,7 +88,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     // Sorted sets.
     one(
         "reset-leaves-a-carried-score",
-        &[at(SCORES, "«carried_base(record, sibling)»", "carried_base(&Siblings::default(), sibling)")],
+        &[at(SCORES, "«resets.carried_base(sibling)»", "RecordResets::of(&Siblings::default()).carried_base(sibling)")],
     ),
     one("reset-undoes-no-score", &[at(SCORES, "«ScoreChange::of_total(total).negated()»", "ScoreChange::default()")]),
     one("index-keeps-the-old-score", &[at(APPLY, "score_index_diff(name, «&indexed», &after)", "&after")]),
