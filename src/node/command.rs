@@ -32,6 +32,21 @@ pub(super) enum Command {
     Stop,
 }
 
+impl Command {
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self, Self::Write(..) | Self::Transaction(..))
+    }
+
+    /// Whether the command may [wait for others](super::gathering). A digest may not, because it measures the round trip.
+    pub(super) fn may_gather(&self) -> bool {
+        match self {
+            Self::Push(push, _) => !push.ops.is_empty(),
+            Self::Input(Input::Answered { .. }) => true,
+            _ => self.is_write(),
+        }
+    }
+}
+
 /// The result of one piece of the committer's work.
 pub(super) enum WorkOutcome {
     /// The log position up to which ops are durable.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{oneshot, watch};
@@ -68,6 +68,8 @@ pub(super) struct HandleShared {
     pub(super) started: WallMs,
     /// The zero of the replica's monotonic time.
     pub(super) epoch: Instant,
+    /// The number of the beat in which the replica last got [`Input::Hurry`].
+    pub(super) hurried_beat: AtomicU64,
     /// A lower bound of [`StoredVersions::held`](crate::storage::StoredVersions), which saves a lock.
     pub(super) held_protocol: AtomicU32,
 }
@@ -202,6 +204,11 @@ impl NodeHandle {
     /// Ops of the log, in order of their positions.
     pub fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         self.shared.storage.disk().ops(ranges, limit)
+    }
+
+    /// Whether [`Self::ops`] needs no read from the disk.
+    pub fn has_ops_in_memory(&self, ranges: &[OpRange]) -> bool {
+        self.shared.storage.disk().has_ops_in_memory(ranges)
     }
 
     /// All ops after a position of the log, in order and without a gap. May read from the disk.

@@ -2,15 +2,18 @@
 //!
 //! Waking a thread costs as much CPU time as staging several short writes. So short writes that arrive during a commit
 //! wake nobody: the committing writer stages them afterwards, all at once. They could not reach the disk earlier anyway.
+//! After a commit, a few writes may also wait for more: see [`Gathering`].
 
 use std::collections::VecDeque;
 use std::thread::{self, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::command::{Command, WorkOutcome};
+use super::gathering::{FULL_WRITES, Gathering};
+use crate::replica::Input;
 
 const WRITERS: usize = 2;
 /// So many bytes of keys and values are worth a wake-up. A writer takes no more at once, so that the disk gets them while
@@ -38,13 +41,38 @@ struct InboxState {
     is_closed: bool,
     /// The last one is woken first, because it has the warmest caches.
     sleepers: Vec<Thread>,
+    gathering: Gathering,
+}
+
+impl InboxState {
+    fn needs_writer(&self) -> bool {
+        (self.sleepers.len() == WRITERS && self.gathers_for().is_none()) || self.bytes >= GROUP_BYTES
+    }
+
+    /// Counts the queued writes of clients, up to a full group.
+    fn writes(&self) -> usize {
+        self.commands.iter().filter(|(command, _)| command.is_write()).take(FULL_WRITES).count()
+    }
+
+    /// Returns how much longer the queued writes wait for more.
+    fn gathers_for(&self) -> Option<Duration> {
+        let deadline = self.gathering.deadline(self.writes()).filter(|_| self.bytes < GROUP_BYTES)?;
+        deadline.checked_duration_since(Instant::now())
+    }
 }
 
 impl Inbox {
     pub(super) fn send(&self, command: Command) -> Result<(), InboxClosed> {
         self.change(|state| {
+            if matches!(command, Command::Input(Input::Hurry)) {
+                state.gathering.suspend(Instant::now());
+            }
+            let is_urgent = !command.may_gather() || !state.gathering.is_busy(Instant::now());
+            if is_urgent {
+                state.gathering.end();
+            }
             state.commands.push_back((command, 0));
-            true
+            is_urgent || state.needs_writer()
         })
     }
 
@@ -53,13 +81,19 @@ impl Inbox {
         self.change(|state| {
             state.commands.push_back((write, bytes));
             state.bytes += bytes;
-            state.sleepers.len() == WRITERS || state.bytes >= GROUP_BYTES
+            state.needs_writer()
         })
     }
 
     /// Puts the outcome of a writer's work first. That writer goes on to take commands, so no other is woken.
-    pub(super) fn send_outcome(&self, outcome: WorkOutcome) -> Result<(), InboxClosed> {
+    /// `writes`: how many writes of clients have waited for that work.
+    pub(super) fn send_outcome(&self, outcome: WorkOutcome, writes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
+            if matches!(outcome, WorkOutcome::Commit(_))
+                && state.commands.iter().all(|(command, _)| command.may_gather())
+            {
+                state.gathering.begin(Instant::now(), writes + state.writes());
+            }
             state.commands.push_front((Command::Done(outcome), 0));
             false
         })
@@ -83,7 +117,13 @@ impl Inbox {
     /// Takes the next commands, and wakes the other writer if some remain.
     pub(super) fn take(&self) -> Vec<QueuedCommand> {
         let mut state = self.state.lock();
-        let (mut taken, before) = (Vec::with_capacity(state.commands.len().min(MAX_COMMANDS_IN_A_ROW)), state.bytes);
+        let mut taken = Vec::with_capacity(state.commands.len().min(MAX_COMMANDS_IN_A_ROW));
+        taken.extend(state.commands.pop_front_if(|(command, _)| matches!(command, Command::Done(_))));
+        if state.gathers_for().is_some() {
+            return taken;
+        }
+        state.gathering.end();
+        let before = state.bytes;
         while taken.len() < MAX_COMMANDS_IN_A_ROW
             && before - state.bytes < GROUP_BYTES
             && let Some((command, bytes)) = state.commands.pop_front()
@@ -103,6 +143,7 @@ impl Inbox {
     /// commands go first.
     pub(super) fn put_back(&self, commands: Vec<QueuedCommand>) -> Result<(), InboxClosed> {
         self.change(|state| {
+            state.gathering.end();
             state.bytes += commands.iter().map(|(_, bytes)| bytes).sum::<usize>();
             commands.into_iter().rev().for_each(|command| state.commands.push_front(command));
             state.commands.make_contiguous().sort_by_key(|(command, _)| matches!(command, Command::Transaction(..)));
@@ -113,11 +154,12 @@ impl Inbox {
     /// Waits until there may be commands to take, or for the timeout.
     pub(super) fn wait(&self, timeout: Duration) -> Result<(), InboxClosed> {
         let mut state = self.state.lock();
-        if state.commands.is_empty() && !state.is_closed {
+        let rest = state.gathers_for();
+        if (state.commands.is_empty() || rest.is_some()) && !state.is_closed {
             let this = thread::current();
             state.sleepers.push(this.clone());
             drop(state);
-            thread::park_timeout(timeout);
+            thread::park_timeout(rest.unwrap_or(timeout));
             state = self.state.lock();
             state.sleepers.retain(|sleeper| sleeper.id() != this.id());
         }

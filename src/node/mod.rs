@@ -19,6 +19,7 @@ mod committer;
 mod disk_reserve;
 mod draining;
 mod expiry;
+mod gathering;
 mod handle;
 mod history;
 mod inbox;

@@ -99,6 +99,11 @@ impl Owner {
         self.replica.has_deferred_work() && !self.waiting.stopping && self.waiting.installation.is_none()
     }
 
+    /// Returns how many writes of clients wait for their commit.
+    pub(super) fn open_writes(&self) -> usize {
+        self.waiting.writes.len()
+    }
+
     pub(super) fn has_stopped(&self) -> bool {
         self.waiting.stopping && !self.waiting.committing && self.waiting.staged.is_empty()
     }
@@ -320,7 +325,10 @@ impl Owner {
 
     fn feed_at(&mut self, now: Now, input: Input) {
         // These inputs change the view only if they change the list of duplicate node ids.
-        let publish = !matches!(input, Input::Write { .. } | Input::Tick | Input::Ask { .. } | Input::RoundTrip { .. });
+        let publish = !matches!(
+            input,
+            Input::Write { .. } | Input::Tick | Input::Ask { .. } | Input::Hurry | Input::RoundTrip { .. }
+        );
         self.catch_up.note_input(now.mono, &input);
         let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));

@@ -134,6 +134,7 @@ pub fn start(
         waiters,
         started: wall_now(),
         epoch,
+        hurried_beat: u64::MAX.into(),
         held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
     };
     Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch::error::RecvError;
@@ -9,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::NodeHandle;
 use crate::causality::{Dot, NodeId, VersionVector};
-use crate::replica::{Input, LinkId, LinkView, View};
+use crate::replica::{BEAT_MS, Input, LinkId, LinkView, View};
 
 /// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
@@ -77,9 +78,18 @@ impl NodeHandle {
         })
     }
 
+    /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
+    pub(super) fn hurry(&self) {
+        let beat = self.shared.epoch.elapsed().as_millis() as u64 / BEAT_MS;
+        if self.shared.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
+            self.feed(Input::Hurry);
+        }
+    }
+
     /// Waits until `count` nodes have the op on disk. Returns all nodes that have it when the wait ends.
     pub async fn durable_on(&self, dot: Dot, count: usize, wait: Duration) -> BTreeSet<NodeId> {
         let own = self.shared.members.own;
+        self.hurry();
         self.until(wait, |view| holders(view, own, dot).len() >= count).await;
         holders(&self.shared.view.borrow(), own, dot)
     }
@@ -98,6 +108,7 @@ impl NodeHandle {
         let deadline = Instant::now() + wait;
         let left = || deadline.saturating_duration_since(Instant::now());
         let is_reached = |view: &View| Self::peers_with(view, dot) >= count;
+        self.hurry();
         // Peers acknowledge an op only to the node that pushes it, so any other node must ask them.
         if let Some(dot) = dot.filter(|dot| dot.origin.node != self.shared.members.own) {
             for pause in ASK_PAUSES_MS.map(Duration::from_millis) {

@@ -69,9 +69,10 @@ impl Writers {
             self.inbox.put_back(commands)?;
         }
         let (has_stopped, timeout) = (owner.has_stopped(), owner.timeout());
+        let writes = owner.open_writes();
         drop(owner);
         match work {
-            Some(work) => self.inbox.send_outcome(self.committer.carry_out(work)),
+            Some(work) => self.inbox.send_outcome(self.committer.carry_out(work), writes),
             None if has_stopped => Err(InboxClosed),
             None => self.inbox.wait(timeout),
         }

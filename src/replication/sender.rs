@@ -309,15 +309,16 @@ impl Sender {
         }
     }
 
-    /// Reads and encodes the ops to send and begins the span of the attempt. Threads that serve requests don't do this
-    /// work.
+    /// Reads and encodes the ops to send and begins the span of the attempt. Only a read from the disk is worth another
+    /// thread.
     async fn batch(&self, push: Push, wanted: Vec<OpRange>, probe: bool) -> (Result<EncodedPush, PushFailure>, Span) {
         if wanted.is_empty() {
             return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
         }
         let (handle, limit) = (self.handle.clone(), self.limit);
         let (observer, url) = (self.observer.clone(), self.url.clone());
-        let read = tokio::task::spawn_blocking(move || {
+        let is_in_memory = handle.has_ops_in_memory(&wanted);
+        let read = move || {
             let stored = if probe { Ok(Vec::new()) } else { handle.ops(&wanted, limit) };
             let batch = stored.map(|stored| {
                 let ops = ranges(stored.iter().map(|op| op.dot));
@@ -326,8 +327,12 @@ impl Sender {
             let carried = batch.as_ref().ok().map(|batch| &batch.ops).filter(|ops| !ops.is_empty());
             let span = observer.trying(push.to, &url, carried.unwrap_or(&wanted));
             (batch.map_err(|error: StorageError| PushFailure::Unreadable(error.to_string())), span)
-        });
-        read.await.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error.to_string())), Span::none()))
+        };
+        if is_in_memory {
+            return read();
+        }
+        let batch = tokio::task::spawn_blocking(read).await;
+        batch.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error.to_string())), Span::none()))
     }
 
     /// Adapts the batch limit to how the last push or chunk went.

@@ -93,6 +93,9 @@ pub enum Input {
     RoundTrip { link: LinkId, took_ms: u64 },
     /// A request waits for a peer's next statement. The peer gets a digest as soon as the link allows, unless it gets ops.
     Ask { link: LinkId },
+    /// A client waits until peers have this node's ops. For two [beats](super::BEAT_MS), no link holds a push back. So one such
+    /// input in each beat serves all clients.
+    Hurry,
     /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,
     /// Do a part of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::message::{Echo, Push, Statement};
 use super::peer_progress::{self, PeerProgress};
-use super::window::{InFlight, PushPayload, SendWindow};
+use super::window::{BEAT_MS, InFlight, PushPayload, SendWindow};
 use super::{Replica, ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
 
@@ -209,7 +209,8 @@ impl Link {
 
     /// Returns when the link needs a tick. Only the spacing of pushes needs an exact one.
     pub(super) fn due(&self) -> Option<MonoMs> {
-        let step_ms = if self.window.is_empty() { TICK_MS } else { 1 };
+        let is_spaced = !self.window.is_empty() || self.window.held_until() == Some(self.due);
+        let step_ms = if is_spaced { 1 } else { TICK_MS };
         (self.due < NEVER).then(|| MonoMs(self.due.0.next_multiple_of(step_ms)))
     }
 
@@ -277,6 +278,11 @@ impl Replica {
         link.make_due();
     }
 
+    pub(super) fn hurry(&mut self, now: MonoMs) {
+        self.hurries_until = MonoMs(now.0 + 2 * BEAT_MS);
+        self.make_all_links_due();
+    }
+
     /// Sends every peer what it should get now. Runs after every input, so links that are not due must cost next to
     /// nothing.
     pub(super) fn offer_all(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -297,6 +303,13 @@ impl Replica {
         let Some(opens_at) = link.window.opens_at(self.options.max_in_flight) else { return LinkAction::Wait(NEVER) };
         if now < link.retry_at {
             return LinkAction::Wait(link.retry_at);
+        }
+        let is_awaited = link.is_asked || now < self.hurries_until;
+        if let Some(beat) = link.window.held_until()
+            && now < beat
+            && !is_awaited
+        {
+            return LinkAction::Wait(beat);
         }
         let lacks = link.lacks(&self.applied, &self.ancestry);
         let link = &self.links[id.0];

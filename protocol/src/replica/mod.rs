@@ -129,7 +129,7 @@ pub use protocol::Protocol;
 pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 pub use two_primaries::TwoPrimaries;
-pub use window::MAX_IN_FLIGHT;
+pub use window::{BEAT_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
@@ -274,6 +274,8 @@ pub struct Replica {
     /// The memory for the values that the staged ops [keep](apply).
     kept_bytes: usize,
     links: Vec<Link>,
+    /// See [`Input::Hurry`].
+    hurries_until: MonoMs,
     /// One for each link.
     horizons: Vec<PeerHorizon>,
     /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
@@ -326,6 +328,7 @@ impl Replica {
             deferred: DeferredWork::default(),
             kept_bytes: 0,
             links: options.peers.iter().map(|node| Link::new(*node)).collect(),
+            hurries_until: MonoMs(0),
             horizons: vec![PeerHorizon::default(); options.peers.len()],
             unknown: BTreeMap::new(),
             idempotency: IdempotencyCache::new(keyed),
@@ -371,6 +374,7 @@ impl Replica {
             }
             Input::RoundTrip { link, took_ms } => self.note_round_trip(link, took_ms),
             Input::Ask { link } => self.ask(link),
+            Input::Hurry => self.hurry(now.mono),
             Input::Tick => {}
             Input::Resume => self.resume(now, states, &mut effects),
         }

@@ -14,6 +14,10 @@
 //!
 //! The smallest recent round trip tells whether a link is long. Every answer can lower it. Only the
 //! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
+//!
+//! A push costs both nodes as much as many ops do. So a link whose last push had many ops is *busy*, and holds the next
+//! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats, so no
+//! peer gets an op long before another, and makes writes that the other can't deliver.
 
 use std::collections::VecDeque;
 
@@ -23,6 +27,11 @@ use crate::causality::{Dot, Origin};
 
 /// The most messages in flight on one link.
 pub const MAX_IN_FLIGHT: usize = 32;
+
+/// The time between two beats.
+pub const BEAT_MS: u64 = 10;
+/// A push with so many ops makes its link busy.
+const BUSY_OPS: u64 = 16;
 
 /// The smallest round trip of a long link.
 const LONG_ROUND_TRIP_MS: u64 = 8;
@@ -40,6 +49,8 @@ pub(super) struct SendWindow {
     /// For each sample, the smallest round trip of its digest and of the messages that followed.
     round_trips_ms: VecDeque<u64>,
     sample_at: MonoMs,
+    /// The beat after the last push, if the link is busy.
+    held_until: Option<MonoMs>,
 }
 
 /// A message whose outcome is not known yet.
@@ -92,6 +103,11 @@ impl SendWindow {
         Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
     }
 
+    /// Returns the beat for which a busy link waits. A link that has fallen back has enough for a push.
+    pub(super) fn held_until(&self) -> Option<MonoMs> {
+        self.held_until.filter(|_| !self.has_fallen_back)
+    }
+
     /// Returns when the next sample is due.
     pub(super) fn sample_at(&self) -> MonoMs {
         self.sample_at
@@ -111,6 +127,9 @@ impl SendWindow {
         if payload == PushPayload::Digest {
             self.sample_at = MonoMs(now.0 + SAMPLE_INTERVAL_MS);
         }
+        let is_busy =
+            payload == PushPayload::Ops && ops.iter().map(OpRange::count).fold(0, u64::saturating_add) >= BUSY_OPS;
+        self.held_until = is_busy.then(|| MonoMs((now.0 + 1).next_multiple_of(BEAT_MS)));
         self.in_flight.push_back(InFlight { sent: now, payload, failures, follows_gap: false, ops, is_sample });
     }
 

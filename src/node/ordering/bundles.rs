@@ -88,6 +88,7 @@ impl NodeHandle {
             }
         }
         let Some(ticket) = present.filter(|_| !replies.is_empty() || !confirmations.is_empty()) else { return };
+        self.hurry();
         let answer = tokio::select! {
             answer = call(Bundle { tenure: ticket.tenure, vector: self.view().vector.clone(), batches }) => answer,
             _ = standing.wait_for(|standing| standing.ticket != present) => None,
@@ -119,6 +120,7 @@ impl NodeHandle {
         match self.try_open(None) {
             Ok(write) if write.ticket == ticket && !write.is_forwarded() => {
                 let outcomes = join_all(batches.into_iter().map(|batch| write.run_here(batch))).await;
+                self.hurry();
                 BundleAnswer::Accepted(self.view().vector.clone(), outcomes)
             }
             Err(Route::NoMajority) => {

@@ -182,6 +182,10 @@ impl DiskStorage {
         self.shared.log.ops(ranges, limit)
     }
 
+    pub fn has_ops_in_memory(&self, ranges: &[OpRange]) -> bool {
+        self.shared.log.has_in_memory(ranges)
+    }
+
     /// Returns all ops after `position`, in order and without a gap, as many as `limit` allows (at least one, if there
     /// is any). Leaves out ops before the [start of the log](Self::log_start).
     pub fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {

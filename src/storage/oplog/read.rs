@@ -24,13 +24,17 @@ impl OpLog {
         let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
         let committed = self.read_committed();
         let wanted: Vec<OpRange> = ranges.iter().filter_map(|range| committed.index.clip(range)).collect();
-        if wanted.iter().all(|range| committed.tail.get(range.origin.dot(range.first)).is_some()) {
+        if committed.tail.has(&wanted) {
             merge_tail(&committed, wanted, &mut batch);
         } else {
             drop(committed);
             self.scan(wanted, &mut batch)?;
         }
         Ok(batch.ops)
+    }
+
+    pub(in crate::storage) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
+        self.read_committed().tail.has(ranges)
     }
 
     /// Returns the ops after a position, as many as fit.

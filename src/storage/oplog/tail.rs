@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::causality::{Dot, Origin};
+use crate::replica::OpRange;
 use crate::storage::StoredOp;
 
 /// The memory that an op takes besides its bytes.
@@ -61,6 +62,11 @@ impl LogTail {
         let of_origin = self.origins.get(&dot.origin)?;
         let index = usize::try_from(dot.counter.checked_sub(of_origin.first)?).ok()?;
         self.ops.get(self.index(*of_origin.positions.get(index)?)?)
+    }
+
+    /// Whether the tail has all ops of these ranges that the log has.
+    pub(super) fn has(&self, ranges: &[OpRange]) -> bool {
+        ranges.iter().all(|range| self.get(range.origin.dot(range.first)).is_some())
     }
 
     /// The ops from a position on; `None` if the tail does not have it.

@@ -233,3 +233,43 @@ fn questions_share_a_digest_and_respect_pauses() {
     link.feed(Input::Ask { link: LINK });
     assert!(link.open.is_empty());
 }
+
+/// Returns a short link whose last order had so many ops, of which its push carried `carried`. One more op is durable.
+fn after_a_push(ops: usize, carried: u64) -> DelayedLink {
+    let mut link = DelayedLink::new(1);
+    link.commit(ops);
+    link.commit(1);
+    link.answer(carried);
+    link
+}
+
+#[test]
+fn only_a_busy_link_waits_for_the_beat() {
+    assert_eq!(after_a_push(15, 15).ordered(), [(16, 16)]);
+    let mut link = after_a_push(16, 16);
+    link.commit_later(1);
+    assert_eq!(link.ordered(), []);
+    link.run(BEAT_MS - link.single.now_ms % BEAT_MS, 1, 0, |_| false);
+    assert_eq!(link.ordered(), [(17, 18)]);
+    link.answer(2);
+    link.commit(1);
+    assert_eq!(link.ordered(), [(19, 19)]);
+}
+
+#[test]
+fn backlog_waits_for_no_beat() {
+    assert_eq!(after_a_push(28, 16).ordered(), [(17, 29)]);
+}
+
+#[test]
+fn waiting_client_suspends_the_beats_for_a_while() {
+    let mut link = after_a_push(16, 16);
+    link.feed(Input::Hurry);
+    assert_eq!(link.ordered(), [(17, 17)]);
+    for (pause_ms, orders) in [(0, 1), (2 * BEAT_MS - 1, 1), (1, 0)] {
+        link.single.after(pause_ms);
+        link.answer(16);
+        link.commit(16);
+        assert_eq!(link.open.len(), orders);
+    }
+}
