@@ -169,7 +169,7 @@ pub struct Replication {
     pub digest_interval_ms: u64,
     /// How many ops may wait in the delivery buffer.
     pub delivery_buffer_ops: usize,
-    /// How many bytes of keys and values may wait in the delivery buffer.
+    /// The memory for the ops in the delivery buffer.
     pub delivery_buffer_bytes: usize,
     /// How many bytes per second a state transfer may send to one peer; 0: no limit.
     pub state_bytes_per_second: u64,

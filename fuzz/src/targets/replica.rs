@@ -89,7 +89,7 @@ fn booted(boot: u64, recovered: Recovered) -> Replica {
     let mut options = ReplicaOptions::new("c", NodeId(0), vec![Some(NodeId(1)), None]);
     options.max_siblings = 4;
     options.max_waiting_ops = 4;
-    options.max_waiting_bytes = 256;
+    options.max_waiting_bytes = 1_024;
     Replica::new(options, Seed { boot, random: boot }, recovered)
 }
 

@@ -1,7 +1,7 @@
 //! Work that would hold up other writes, or take too much memory, if the replica did it at once.
 //!
 //! A peer's op, or a write with a context, waits here while its bulk removals are [scanned](super::removal_scan). Each
-//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited behind it.
+//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited in the delivery buffer.
 //! An op also waits while the staged ones [keep](super::apply) too much in
 //! memory. If one op alone keeps too much, the node asks for a peer's state, which it merges record by record.
 //!

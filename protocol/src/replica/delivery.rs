@@ -78,7 +78,7 @@ impl DeliveryBuffer {
 
     /// Keeps a new op until `missing` is staged.
     pub(super) fn insert(&mut self, received: ReceivedOp, missing: Dot) -> Result<(), BufferFull> {
-        let has_room = self.waiting.len() < self.max_ops && self.bytes + received.op.size() <= self.max_bytes;
+        let has_room = self.waiting.len() < self.max_ops && self.bytes + received.op.memory_bytes() <= self.max_bytes;
         self.refused = (self.refused || !has_room) && self.is_over_half_full();
         if !has_room {
             return Err(BufferFull);
@@ -89,7 +89,7 @@ impl DeliveryBuffer {
 
     /// Keeps an op that was taken out until `missing` is staged. There is room for it.
     pub(super) fn put_back(&mut self, received: ReceivedOp, missing: Dot) {
-        self.bytes += received.op.size();
+        self.bytes += received.op.memory_bytes();
         self.blocked.entry(missing).or_default().push(received.op.dot);
         self.waiting.insert(received.op.dot, (received, missing));
     }
@@ -100,7 +100,7 @@ impl DeliveryBuffer {
         dots.sort();
         let taken: Vec<ReceivedOp> =
             dots.iter().filter_map(|dot| self.waiting.remove(dot)).map(|(received, _)| received).collect();
-        self.bytes -= taken.iter().map(|received| received.op.size()).sum::<usize>();
+        self.bytes -= taken.iter().map(|received| received.op.memory_bytes()).sum::<usize>();
         taken
     }
 
@@ -129,8 +129,8 @@ mod tests {
 
     const ORIGIN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 
-    fn received(counter: u64, bytes: usize) -> ReceivedOp {
-        let value = "v".repeat(bytes - 1);
+    fn received(counter: u64, kibibytes: usize) -> ReceivedOp {
+        let value = "v".repeat((kibibytes << 10) - size_of::<Entry>() - 1);
         let entries = vec![Entry::new("k".into(), Some(value.as_str().into()), vec![])];
         let op = Op::new(ORIGIN.dot(counter), Hlc(counter), entries);
         ReceivedOp { op: Arc::new(op), from: NodeId(0), at: Now { mono: MonoMs(0), wall: WallMs(0) } }
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn buffer_stays_full_until_half_is_free() {
-        let mut buffer = DeliveryBuffer::new(100, 100);
+        let mut buffer = DeliveryBuffer::new(100, 100 << 10);
         let missing = |counter| ORIGIN.dot(counter);
         assert!(buffer.insert(received(9, 101), missing(1)).is_err());
         assert!(!buffer.is_full(), "what never fits does not fill it");
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn ops_that_are_put_back_keep_the_buffer_full() {
         let missing = |counter| ORIGIN.dot(counter);
-        let mut buffer = DeliveryBuffer::new(100, 100);
+        let mut buffer = DeliveryBuffer::new(100, 100 << 10);
         for counter in [11, 12] {
             assert!(buffer.insert(received(counter, 40), missing(1)).is_ok());
         }

@@ -184,7 +184,7 @@ pub struct ReplicaOptions {
     pub max_incarnations: usize,
     /// The most ops in the delivery buffer.
     pub max_waiting_ops: usize,
-    /// The most bytes of keys, values and messages in the delivery buffer.
+    /// The memory for the entries and messages in the delivery buffer.
     pub max_waiting_bytes: usize,
     /// The memory of the [dot cache](dot_cache).
     pub dot_cache_bytes: u64,

@@ -77,6 +77,11 @@ impl Op {
         self.entries.iter().map(Entry::size).chain(self.messages().iter().map(Message::size)).sum()
     }
 
+    /// Returns about the memory that the op's entries and messages take.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.entries.iter().map(Entry::memory_bytes).chain(self.messages().iter().map(Message::size)).sum()
+    }
+
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
         if self.is_ordered {

@@ -17,6 +17,10 @@ use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot, NodeId, WallMs};
 use crate::types::{Entry, KeySummary, MinProtocol, Siblings};
 
+/// One input stages ops with about this much memory, and defers the rest. A whole delivery buffer would hold up clients for
+/// seconds, and take several times its memory until the commit.
+const DELIVERED_BYTES: usize = 1 << 20;
+
 /// A key without its values: enough for an op that replaces all of its siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SiblingDots {
@@ -163,7 +167,7 @@ impl Replica {
         self.pending.push_back(Staged { position: self.position, op, source, received, totals, kept_bytes: kept.used });
     }
 
-    /// Stages a peer's op whose dependencies are staged, and then each buffered op that this makes deliverable.
+    /// Stages a peer's op whose dependencies are staged, and then the buffered ops that this makes deliverable.
     pub(super) fn deliver(
         &mut self,
         first: ReceivedOp,
@@ -184,10 +188,13 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Unreadable> {
         let mut ready = Vec::new();
+        let mut bytes = 0;
         loop {
             let dot = received.op.dot;
-            let before = if most > 0 { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
+            let has_room = most > 0 && bytes < DELIVERED_BYTES;
+            let before = if has_room { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
             most = most.saturating_sub(1);
+            bytes += received.op.memory_bytes();
             match before {
                 Ok(Some(before)) => {
                     let ReceivedOp { op, from, at } = received;

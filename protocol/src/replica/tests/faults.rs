@@ -285,6 +285,26 @@ fn waiting_op_is_buffered_once() {
     assert_eq!((view.waiting_ops, view.redundant_ops), (1, 1));
 }
 
+#[test]
+fn ops_with_many_short_keys_are_buffered_and_released_by_their_memory() {
+    const LIMIT: usize = 4 << 20;
+    const KEYS: usize = 100;
+    let mut options = ReplicaOptions::new("test", NodeId(0), vec![Some(PEER)]);
+    options.max_waiting_bytes = LIMIT;
+    let mut single = SingleReplica::with(options);
+    let other = Origin::new(PEER, Incarnation(9));
+    let deletes = Vec::from_iter((0..KEYS).map(|key| Entry::new(key.to_string().into(), None, Vec::new())));
+    let ops = (2..1_000).map(|counter| Arc::new(Op { entries: deletes.clone(), ..op(other.dot(counter), &[]) }));
+    drop(single.heard(statement(PEER, 7, 1, &[]), ops.collect()));
+    let buffered = single.replica.view().waiting_ops;
+    assert!((LIMIT / 2..=LIMIT).contains(&(buffered * KEYS * size_of::<Entry>())), "{buffered}");
+
+    drop(single.heard(statement(PEER, 7, 2, &[]), vec![op_of(other)]));
+    assert!(single.replica.view().waiting_ops > buffered / 2);
+    (0..4).for_each(|_| drop(single.feed(Input::Resume)));
+    assert_eq!(single.replica.staged.get(other), 1 + buffered as u64);
+}
+
 /// The buffer is full, and more ops are missing than an answer may name.
 #[test]
 fn an_answer_names_sixteen_missing_ops_at_most() {

@@ -171,6 +171,15 @@ impl Entry {
         self.elements.iter().map(ElementEntry::min_protocol).fold(of_key, MinProtocol::max)
     }
 
+    /// Returns about the memory that the entry takes. For a short key and value, that is many times its [size](Self::size).
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let besides =
+            |replaces: &[Dot], meta: Option<&Meta>| size_of_val(replaces) + meta.map_or(0, Meta::memory_bytes);
+        let of_elements: usize =
+            self.elements.iter().map(|element| besides(&element.replaces, element.meta.as_deref())).sum();
+        size_of_val(self) + self.size() + besides(&self.replaces, self.meta.as_deref()) + of_elements
+    }
+
     /// Returns the bytes of the entry's key, names and values, for limits of memory.
     pub fn size(&self) -> usize {
         let elements: usize = self.elements.iter().map(ElementEntry::size).sum();
