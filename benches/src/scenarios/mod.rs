@@ -20,6 +20,7 @@ mod overload;
 mod reads;
 mod replicas;
 mod resp;
+mod restarts;
 mod siblings;
 mod streams;
 mod tracing;
@@ -60,6 +61,7 @@ pub const SCENARIOS: &[Scenario] = &[
         about: "a sorted set of a million members; a queue after ten million jobs",
         run: ordered::run_all,
     },
+    Scenario { name: "restarts", about: "a leaderboard and a counter after 300 restarts", run: restarts::run_all },
     Scenario { name: "streams", about: "64 clients add to a capped stream, or read as a group", run: streams::run_all },
     Scenario {
         name: "commands",

@@ -154,7 +154,7 @@ impl RangeRemoval<'_> {
         }
         let ranks = ranks(call.keys.len(key, self.kind)?);
         let walks = ranks.iter().map(|ranks| call.keys.ranked(key, self.kind, ranks.clone()).map(|(_, walk)| walk));
-        let batch = self.next_batch(call, walks, self.most)?;
+        let batch = self.next_batch(call, key, walks, self.most)?;
         let spans = ranks.into_iter().filter(|_| !batch.is_last).map(|ranks| span_of(call, key, self.kind, ranks));
         let spans = spans.filter_map(Result::transpose).collect::<Result<_>>()?;
         self.remove(call, key, batch, spans, 0)
@@ -167,7 +167,7 @@ impl RangeRemoval<'_> {
                 Ok(Box::new(call.keys.search(key, self.from, value, u64::MAX).map_ok(|(_, found)| found)) as _)
             }
         });
-        let batch = self.next_batch(call, walks, self.most - earlier)?;
+        let batch = self.next_batch(call, key, walks, self.most - earlier)?;
         self.remove(call, key, batch, spans, earlier)
     }
 
@@ -183,15 +183,16 @@ impl RangeRemoval<'_> {
     fn next_batch(
         &self,
         call: &Call,
+        key: &str,
         walks: impl Iterator<Item = Result<impl Iterator<Item = Result<Element, KeyspaceError>>, KeyspaceError>>,
         most: u64,
     ) -> Result<RemovalBatch> {
         let (mut names, mut bytes, mut read_bytes) = (Vec::new(), 0, 0);
         let mut all_resets = 0;
         for element in walks.flatten_ok() {
-            let Element { name, value, resets, .. } = element??;
+            let Element { address, name, value, .. } = element??;
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
-            all_resets += resets;
+            all_resets += call.keys.resets_of_removal(key, &address)?;
             let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()
                 || all_resets > MAX_RESETS;
             if is_full && !names.is_empty() && call.transaction.is_none() {

@@ -1,10 +1,11 @@
 //! Addresses, names of keys, numbers, and the sizes of records.
 
+use super::node::{KEY, pair};
 use crate::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
 use crate::types::CollectionType::{Hash, SortedSet};
 use crate::types::key_name::{name_of, stored_key, stored_prefix};
 use crate::types::{
-    Decimal, ElementEntry, Entry, Expiry, MAX_KEY_BYTES, Message, Meta, Name, NameRange, Number, Part, Sibling,
+    Decimal, ElementEntry, Entry, Expiry, MAX_KEY_BYTES, Message, Meta, Name, NameRange, Number, Part, Score, Sibling,
     Siblings, Ttl, Value,
 };
 
@@ -111,4 +112,16 @@ fn size_of_an_entry_counts_each_byte_once() {
 fn size_of_a_message_counts_each_byte_once() {
     let message = Message { channel: [0; 3].into(), payload: [0; 5].into(), is_sharded: false };
     assert_eq!(message.size(), size_of::<Message>() + 3 + 5);
+}
+
+#[test]
+fn score_index_has_one_sibling_for_all_parts() {
+    let [a, b] = &mut pair();
+    let score = |number| Score::new(number).unwrap();
+    a.run(|keys| keys.raise_score(KEY, b"m", score(1.0)));
+    b.receive(a);
+    b.run(|keys| keys.raise_score(KEY, b"m", score(3.0)));
+    let sizes = b.records.elements.iter().map(|(name, record)| (name.is_by_score(), record.len()));
+    assert_eq!(Vec::from_iter(sizes), [(false, 2), (true, 1)]);
+    assert_eq!(b.elements(SortedSet)[0].score(), score(3.0));
 }

@@ -30,7 +30,6 @@ fn element(address: &Name, change: &ElementChange) -> Option<Element> {
         value: change.value.clone()?,
         address: address.clone(),
         name: change.name.clone(),
-        resets: 0,
         ordinal: change.ordinal,
     })
 }
@@ -124,13 +123,7 @@ impl CollectionDraft {
     fn stored_element(&self, address: &Name, change: &ElementChange) -> Option<Element> {
         let collection = self.changes.continued.as_ref().filter(|_| !self.has_trimmed(address))?;
         let name = change.stored.long_name().unwrap_or(&change.name).clone();
-        Some(Element {
-            value: collection.value(&name, &change.stored)?,
-            address: address.clone(),
-            name,
-            resets: 0,
-            ordinal: 0,
-        })
+        Some(Element { value: collection.value(&name, &change.stored)?, address: address.clone(), name, ordinal: 0 })
     }
 
     /// Applies all changes to the counts of the stored elements.

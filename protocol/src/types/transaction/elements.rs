@@ -96,6 +96,15 @@ impl Keyspace<'_> {
         Ok(value)
     }
 
+    /// Returns at most how many resets the removal of an element writes.
+    pub fn resets_of_removal(&self, key: &str, address: &Name) -> Result<usize> {
+        if !address.kind().has_increments() {
+            return Ok(0);
+        }
+        let record = self.records.element(key, address)?;
+        Ok(record.parts().count() + record.resets().count())
+    }
+
     /// Iterates over the elements in a range of this type.
     pub fn elements(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Elements<'_>> {
         let item = self.collection(key, kind)?;

@@ -318,7 +318,7 @@ impl Keyspace<'_> {
 
     pub fn rank(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<u64>> {
         let Some(value) = self.element(key, kind, name)? else { return Ok(None) };
-        let element = Element { address: Name::new(kind, name), name: name.into(), value, resets: 0, ordinal: 0 };
+        let element = Element { address: Name::new(kind, name), name: name.into(), value, ordinal: 0 };
         if element.address.short().is_none() {
             let ties = ties_of(&element);
             let ranks = self.ranks_in(key, kind, &ties)?;

@@ -36,8 +36,6 @@ pub struct Element {
     pub name: Arc<[u8]>,
     /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
     pub value: Arc<[u8]>,
-    /// At most how many resets its removal writes; 0 if the transaction has changed the element.
-    pub resets: usize,
     /// Of a field, its [number in the order of insertion](crate::types::Meta::ordinal).
     pub ordinal: u64,
 }
@@ -152,7 +150,7 @@ impl Collection {
             let name = name.unwrap_or_else(|| name_of(&address, &record));
             let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
             let ordinal = collection.ordinal(&record);
-            Ok((address.clone(), Some(Element { address, name, value, resets: resets_of(&record), ordinal })))
+            Ok((address.clone(), Some(Element { address, name, value, ordinal })))
         }))
     }
 
@@ -173,7 +171,7 @@ impl Collection {
             let record = if address.short().is_some() { record } else { records.element(&key, &address)? };
             let name = name_of(&address, &record);
             let value = score.to_bytes().into();
-            Ok((indexed, Some(Element { address, name, value, resets: resets_of(&record), ordinal: 0 })))
+            Ok((indexed, Some(Element { address, name, value, ordinal: 0 })))
         }))
     }
 
@@ -257,10 +255,6 @@ impl Collection {
             _ => number::element_value(record, shown, None),
         }
     }
-}
-
-fn resets_of(record: &Siblings) -> usize {
-    record.parts().count() + record.resets().count()
 }
 
 /// Returns the whole name of an element that is shown.

@@ -7,12 +7,13 @@
 //! The *score index* orders the members. It is local, like the [tally](crate::types::Tally): whoever stores the record of a
 //! member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's record
 //! can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
+//! Most members have one life. The index then holds only their [sum](summed), so a range costs the same after any number of restarts.
 
 use std::collections::BTreeMap;
 
 use super::number::{RecordResets, WrittenNumber, newer};
 use crate::types::record::CollectionType::SortedSet;
-use crate::types::record::{Name, Number, Part, Score, Sibling, Siblings, Value};
+use crate::types::record::{Meta, Name, Number, Part, Score, Sibling, Siblings, Value};
 
 /// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
 /// terms don't overlap, and the least comes first.
@@ -132,7 +133,7 @@ fn listings(member: &Name, record: &Siblings) -> impl Iterator<Item = Name> {
     distinct.filter_map(|(_, life)| Some(member.by_score(score(record, |sibling| sibling.meta().since >= life)?)))
 }
 
-/// Returns a record as the score index has it: without a long name.
+/// Returns a record without a long name, which the score index leaves out.
 pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     if member.short().is_some() {
         return record.clone();
@@ -142,6 +143,19 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
         sibling.drop_name();
     }
     record.with(siblings)
+}
+
+/// Returns a record of one life as its newest value with the whole score. A bulk removal that takes all values takes this one,
+/// too. One that takes only some lists the member anew.
+fn summed(record: Siblings) -> Siblings {
+    let Some(newest) = record.values().max_by_key(|sibling| sibling.age()) else { return record };
+    let since = newest.meta().since;
+    if record.len() == 1 || record.values().any(|sibling| sibling.meta().since != since) {
+        return record;
+    }
+    let Some(score) = score(&record, |_| true) else { return record };
+    let meta = Meta { since, written: newest.meta().written, ..Meta::default() }.shared();
+    Sibling { value: Value::Score(score), meta, ..*newest }.into()
 }
 
 /// Returns the records of the score index that change with the record of an element, in order. An empty record is removed.
@@ -161,13 +175,13 @@ pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Sibling
     if member.kind() != SortedSet || member.is_legacy() {
         return changes;
     }
-    let before = for_index(member, before);
+    let before = summed(for_index(member, before));
     for name in listings(member, &before) {
         if changes.iter().all(|change| change.name != name) {
             changes.push(IndexChange { name, before: before.clone(), after: Siblings::default() });
         }
     }
-    let after = for_index(member, after);
+    let after = summed(for_index(member, after));
     for name in listings(member, &after) {
         match changes.iter_mut().find(|change| change.name == name) {
             Some(change) => change.after = after.clone(),
