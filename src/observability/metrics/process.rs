@@ -25,6 +25,10 @@ fn add_procfs(scrape: &mut Scrape) {
     if let Some(bytes) = status.resident_bytes {
         scrape.gauge("process_resident_memory_bytes", "Memory that is in RAM.", &[], bytes as f64);
     }
+    if let Some(time) = usage::cpu_time() {
+        let seconds = (time.user + time.system).as_secs_f64();
+        scrape.float_counter("process_cpu_seconds_total", "CPU time of all threads.", &[], seconds);
+    }
     if let Some(threads) = status.threads {
         scrape.gauge("process_threads", "Threads.", &[], threads as f64);
     }

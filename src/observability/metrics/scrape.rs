@@ -41,8 +41,12 @@ impl Scrape {
     }
 
     pub(super) fn counter(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: u64) {
+        self.float_counter(name, help, labels, value as f64);
+    }
+
+    pub(super) fn float_counter(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
         let mut counter = Counter::default();
-        counter.set_value(value as f64);
+        counter.set_value(value);
         self.add(name, help, labels, MetricType::COUNTER).set_counter(counter);
     }
 
