@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034,SC2154
-# The steps before a release. The steps `soak` and `reproducible` run only by name.
+# The steps before a release. The steps `hour`, `soak` and `reproducible` run only by name.
 
 release_steps=(
   tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
@@ -214,19 +214,23 @@ step_long() {
 
 step_compose() {
   need_python_client
-  CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(readme|partitions)::/)"
+  CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme|partitions)::/)"
+}
+
+step_hour() {
+  run_compose 'test(/^deploy::compose::hour::/)' --no-capture
 }
 
 step_soak() {
   run_compose 'test(/^deploy::compose::soak::/)'
 }
 
-run_compose() { # run_compose FILTER
+run_compose() { # run_compose FILTER [OPTION...]
   need_static_binary
   need_image "$binary"
   need_jaeger
   need_compose_project
-  run_ignored "$1"
+  run_ignored "$@"
 }
 
 # The commands of the Kubernetes README, on a real Kubernetes with one host.

@@ -9,6 +9,7 @@ mod cluster;
 mod disks;
 mod down;
 mod histories;
+mod hour;
 mod offline;
 mod ordered;
 mod partitions;

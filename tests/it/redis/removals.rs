@@ -16,6 +16,7 @@ use super::client::Client;
 use super::{cluster, expect_everywhere, until_newer};
 use crate::support::api::{Api, send};
 use crate::support::cluster::Cluster;
+use crate::support::scaled;
 
 /// More elements than one op names.
 pub(crate) const MANY: usize = 10_500;
@@ -52,12 +53,6 @@ pub(crate) fn increment_fields(client: &mut Client, key: &str, fields: impl Iter
         client.call(&batch.join("; "));
     }
     client.call("WAIT 2 0");
-}
-
-/// Scales a size of a long test by `CAUSEWAY_TEST_PERCENT`, for a quick trial.
-fn scaled(size: usize) -> usize {
-    let percent = std::env::var("CAUSEWAY_TEST_PERCENT").map_or(100, |percent| percent.parse().unwrap());
-    size * percent / 100
 }
 
 async fn context(api: &Api) -> String {

@@ -96,3 +96,9 @@ pub(crate) async fn until_opened<T>(open: impl Fn() -> Result<T, OpenError>) -> 
     };
     until(attempt, async || "the directory is in use".to_owned()).await
 }
+
+/// Scales a size of a long test by `CAUSEWAY_TEST_PERCENT`, for a quick trial.
+pub(crate) fn scaled(size: usize) -> usize {
+    let percent = std::env::var("CAUSEWAY_TEST_PERCENT").map_or(100, |percent| percent.parse().unwrap());
+    size * percent / 100
+}

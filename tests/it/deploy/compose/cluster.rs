@@ -12,7 +12,8 @@ use crate::support::{PATIENCE, setting, until};
 
 pub(super) const NODES: [&str; 3] = ["node0", "node1", "node2"];
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
-const PORTS: [u16; 3] = [8000, 8001, 8002];
+pub(super) const PORTS: [u16; 3] = [8000, 8001, 8002];
+pub(super) const REDIS_PORTS: [u16; 3] = [6390, 6391, 6392];
 
 /// Makes Compose start nodes with short logs.
 const SHORT_LOGS: (&str, &str) = ("COMPOSE_FILE", "docker-compose.yml:tests/it/deploy/compose/short-logs.yml");
@@ -30,6 +31,8 @@ fn alone() -> MutexGuard<'static, ()> {
 /// The running cluster. Every node is connected when a test starts and ends.
 pub(super) struct Cluster {
     pub(super) http: reqwest::Client,
+    /// The variables with which Compose has started the nodes.
+    environment: Vec<(String, String)>,
     _alone: MutexGuard<'static, ()>,
 }
 
@@ -53,11 +56,11 @@ impl Cluster {
         Self::start(alone, &[SHORT_LOGS])
     }
 
-    /// Like `fresh`, and all databases are ordered.
-    pub(super) fn with_ordered_databases() -> Self {
+    /// Like `fresh`, and these databases are ordered.
+    pub(super) fn with_ordered_databases(databases: &str) -> Self {
         let alone = alone();
         forget_volumes();
-        Self::start(alone, &[("CAUSEWAY_REDIS_ORDERED", "all")])
+        Self::start(alone, &[("CAUSEWAY_REDIS_ORDERED", databases)])
     }
 
     /// Kills and removes a node's container, and its volume if `with_volume`.
@@ -69,10 +72,11 @@ impl Cluster {
         }
     }
 
-    /// Creates the container of a node with short logs, and its volume if that is missing. Connects the container
+    /// Creates the container of a node again, and its volume if that is missing. Connects the container
     /// without starting it.
     pub(super) fn create(&self, node: usize) {
-        compose(&["up", "--no-start", NODES[node]], &[SHORT_LOGS]);
+        let environment = Vec::from_iter(self.environment.iter().map(|(name, value)| (&**name, &**value)));
+        compose(&["up", "--no-start", NODES[node]], &environment);
         // Compose 1.29 connects only the first network before the start.
         let networks = docker(&["inspect", "-f", "{{json .NetworkSettings.Networks}}", NODES[node]]);
         let networks: BTreeMap<String, Value> = serde_json::from_str(&networks).unwrap();
@@ -98,7 +102,7 @@ impl Cluster {
         let mut up = Command::new("deploy/up");
         up.env_remove("CAUSEWAY_JAEGER_IMAGE").env("CAUSEWAY_IMAGE", "causeway-test:without-registry");
         succeed(up.env("CAUSEWAY_IMAGES", "local").current_dir(env!("CARGO_MANIFEST_DIR")));
-        Self::connected(alone)
+        Self::connected(alone, &[])
     }
 
     /// Stops the cluster. No other test starts it as long as the guard lives.
@@ -111,12 +115,13 @@ impl Cluster {
     fn start(alone: MutexGuard<'static, ()>, environment: &[(&str, &str)]) -> Self {
         compose(&[&["up", "-d"], &NODES[..]].concat(), environment);
         until_healthy();
-        Self::connected(alone)
+        Self::connected(alone, environment)
     }
 
-    fn connected(alone: MutexGuard<'static, ()>) -> Self {
+    fn connected(alone: MutexGuard<'static, ()>, environment: &[(&str, &str)]) -> Self {
         let http = client(&[]).timeout(PATIENCE).build().unwrap();
-        let cluster = Self { http, _alone: alone };
+        let environment = environment.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let cluster = Self { http, environment, _alone: alone };
         cluster.connect_all();
         cluster
     }

@@ -7,11 +7,10 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::cluster::{ALL, Cluster};
+use super::cluster::{ALL, Cluster, REDIS_PORTS};
 use crate::redis::client::{Client, encode, strings};
 use crate::support::until;
 
-const REDIS_PORTS: [u16; 3] = [6390, 6391, 6392];
 const PUSHES_PER_STEP: usize = 20;
 const MAX_PUSHES: usize = 1_000_000;
 
@@ -27,7 +26,7 @@ type PushJournal = Mutex<[SitePushes; 3]>;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn every_site_pushes_on_through_disconnects() {
-    let cluster = Cluster::with_ordered_databases();
+    let cluster = Cluster::with_ordered_databases("all");
     let journal = Arc::new(PushJournal::default());
     let is_running = Arc::new(());
     until_primaries(&cluster, 1).await;
