@@ -1,6 +1,6 @@
 //! Gathering: a short wait for more writes before a commit.
 //!
-//! A commit takes as much CPU time as ten short writes. Clients that write again and again fall into two groups that take turns
+//! A commit takes as much CPU time as several short writes. Clients that write again and again fall into two groups that take turns
 //! at the disk. So if several writes are open at the end of a commit, the next one waits until as many are there again, for
 //! at most a millisecond. PostgreSQL's `commit_delay` and `commit_siblings` do much the same.
 //!

@@ -37,7 +37,7 @@ const BUSY_OPS: u64 = 16;
 const LONG_ROUND_TRIP_MS: u64 = 8;
 const MIN_SPACING_MS: u64 = 2;
 
-/// How often a busy long link sends a digest to sample its round trip, and how many samples count.
+/// How often a long link with ops sends a digest to sample its round trip, and how many samples count.
 const SAMPLE_INTERVAL_MS: u64 = 1_000;
 const SAMPLES: usize = 8;
 
