@@ -47,8 +47,8 @@ struct Arguments {
     /// The server to measure [default: causeway, beside this binary].
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// Another build of the server, which `reads`, `writes`, `many`, `mixed`, `values`, `redis` and `forwarding` measure in
-    /// turn with it.
+    /// Another build of the server, which `reads`, `writes`, `many`, `mixed`, `values`, `redis`, `replicas`, `distance` and
+    /// `forwarding` measure in turn with it.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The directory for the data; must be on a disk [default: where this binary is].

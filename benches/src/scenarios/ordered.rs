@@ -54,18 +54,19 @@ fn sorted_sets(bench: &mut Bench) -> Result<()> {
     }
     settle(bench, &[node.node.process.id()])?;
     let commands = [
-        ("ZADD", format!("ZADD # {KEY} 000{KEY}")),
-        ("ZSCORE", format!("ZSCORE # 000{KEY}")),
-        ("the top ten", "ZREVRANGE # 0 9 WITHSCORES".to_owned()),
+        ("ZADD", format!("ZADD @ {KEY} 000{KEY}")),
+        ("ZSCORE", format!("ZSCORE @ 000{KEY}")),
+        ("the top ten", "ZREVRANGE @ 0 9 WITHSCORES".to_owned()),
     ];
     for (name, command) in commands {
         let contenders = [large, SMALL]
-            .map(|size| node.contender(&format!("{size} members"), &[command.replace('#', &size.to_string())], size));
+            .map(|size| node.contender(&format!("{size} members"), &[command.replace('@', &size.to_string())], size));
         for clients in [1, 64] {
             side_by_side(bench, &format!("{name} of a sorted set by {clients} clients"), clients, &contenders)?;
         }
     }
-    Ok(())
+    // All commands must have named existing members.
+    [large, SMALL].into_iter().try_for_each(|size| redis::expect_number(node.port, &format!("ZCARD {size}"), size))
 }
 
 fn push(jobs: u64) -> String {

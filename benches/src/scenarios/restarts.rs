@@ -26,16 +26,16 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     add("new")?;
     redis::expect_number(port, &format!("ZCOUNT old-board {restarts} {restarts}"), PLAYERS)?;
     let commands = [
-        ("the top 100", "ZREVRANGE #-board 0 99 WITHSCORES".to_owned()),
-        ("ZINCRBY", format!("ZINCRBY #-board 1 {KEY}")),
-        ("INCR", "INCR #-counter".to_owned()),
+        ("the top 100", "ZREVRANGE @-board 0 99 WITHSCORES".to_owned()),
+        ("ZINCRBY", format!("ZINCRBY @-board 1 {KEY}")),
+        ("INCR", "INCR @-counter".to_owned()),
     ];
     for (name, command) in commands {
         let contenders = ["old", "new"].map(|age| {
-            let requests = vec![redis::request(&command.replace('#', age), Keys::Uniform(PLAYERS))];
+            let requests = vec![redis::request(&command.replace('@', age), Keys::Uniform(PLAYERS))];
             Contender::new(age, vec![node.process.id()], redis::workload(port, requests))
         });
         side_by_side(bench, &format!("{name} after {restarts} restarts"), 64, &contenders)?;
     }
-    Ok(())
+    redis::expect_number(port, "ZCARD old-board", PLAYERS)
 }
