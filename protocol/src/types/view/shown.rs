@@ -98,7 +98,10 @@ impl<'a> KeyValue<'a> {
     }
 
     pub(crate) fn has(&self, sibling: &Sibling) -> bool {
-        self.members.iter().any(|member| member.dot == sibling.dot)
+        // A counter can have hundreds of parts, and callers ask for each.
+        let place = |sibling: &Sibling| (sibling.arrival, sibling.dot);
+        self.members.binary_search_by_key(&place(sibling), |member| place(member)).is_ok()
+            || self.members.iter().any(|member| member.dot == sibling.dot)
     }
 
     pub(crate) fn is_live(&self, now: WallMs) -> bool {
