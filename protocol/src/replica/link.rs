@@ -279,7 +279,7 @@ impl Replica {
     }
 
     pub(super) fn hurry(&mut self, now: MonoMs) {
-        self.hurries_until = MonoMs(now.0 + 2 * BEAT_MS);
+        self.hurried = Some(now);
         self.make_all_links_due();
     }
 
@@ -304,7 +304,7 @@ impl Replica {
         if now < link.retry_at {
             return LinkAction::Wait(link.retry_at);
         }
-        let is_awaited = link.is_asked || now < self.hurries_until;
+        let is_awaited = link.is_asked || self.hurried.is_some_and(|at| now.0 < at.0 + 2 * BEAT_MS);
         if let Some(beat) = link.window.held_until()
             && now < beat
             && !is_awaited
@@ -345,6 +345,10 @@ impl Replica {
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let ReplicaOptions { digest_interval_ms: interval_ms, digests_per_interval: share, .. } = self.options;
+        // A peer does not report when it has delivered the ops that it had to buffer.
+        if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
+            return MonoMs(last_sent.0 + BEAT_MS);
+        }
         if link.stuck {
             return MonoMs(last_sent.0 + interval_ms);
         }

@@ -274,8 +274,8 @@ pub struct Replica {
     /// The memory for the values that the staged ops [keep](apply).
     kept_bytes: usize,
     links: Vec<Link>,
-    /// See [`Input::Hurry`].
-    hurries_until: MonoMs,
+    /// The time of the last [`Input::Hurry`].
+    hurried: Option<MonoMs>,
     /// One for each link.
     horizons: Vec<PeerHorizon>,
     /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
@@ -328,7 +328,7 @@ impl Replica {
             deferred: DeferredWork::default(),
             kept_bytes: 0,
             links: options.peers.iter().map(|node| Link::new(*node)).collect(),
-            hurries_until: MonoMs(0),
+            hurried: None,
             horizons: vec![PeerHorizon::default(); options.peers.len()],
             unknown: BTreeMap::new(),
             idempotency: IdempotencyCache::new(keyed),

@@ -16,8 +16,8 @@
 //! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
 //!
 //! A push costs both nodes as much as many ops do. So a link whose last push had many ops is *busy*, and holds the next
-//! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats, so no
-//! peer gets an op long before another, and makes writes that the other can't deliver.
+//! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats.
+//! Otherwise one peer would often depend on ops that another has not got yet.
 
 use std::collections::VecDeque;
 

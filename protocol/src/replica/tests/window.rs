@@ -273,3 +273,21 @@ fn waiting_client_suspends_the_beats_for_a_while() {
         assert_eq!(link.open.len(), orders);
     }
 }
+
+#[test]
+fn waiting_client_soon_learns_that_a_buffered_op_was_delivered() {
+    for is_awaited in [false, true] {
+        let mut link = DelayedLink::new(1);
+        link.commit(1);
+        let dot = link.open.pop_front().unwrap().1.ops[0].origin.dot(1);
+        if is_awaited {
+            link.feed(Input::Hurry);
+        }
+        link.statements += 1;
+        drop(link.single.answered(vec![dot], statement(PEER, 7, link.statements, &[]), Vec::new()));
+        link.arrived.insert(1);
+        link.run(2 * TICK_MS, 1, 0, |_| false);
+        let view = link.single.replica.view();
+        assert_eq!(view.lacks(&view.links[0]).is_empty(), is_awaited);
+    }
+}
