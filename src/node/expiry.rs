@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{NodeHandle, SubmitError};
 use crate::causality::WallMs;
-use crate::replica::{MonoMs, Write, WriteError};
+use crate::replica::{Write, WriteError};
 use crate::storage::Storage;
 use crate::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
@@ -74,7 +74,7 @@ impl GarbageSearch {
 impl NodeHandle {
     /// Returns the time by which values expire; see [`Siblings::show`](crate::types::Siblings::show).
     pub fn cluster_time(&self) -> WallMs {
-        self.shared.view.borrow().time.at(MonoMs(self.shared.epoch.elapsed().as_millis() as u64))
+        self.shared.view.borrow().time.at(self.mono_time())
     }
 
     /// Removes expired values whenever they are due. Never returns.

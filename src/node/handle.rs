@@ -25,7 +25,9 @@ use super::state_transfer::{TransferReceiver, Transfers};
 use super::versions::OlderPeer;
 use super::waiters::KeyWaiters;
 use crate::causality::{Dot, NodeId, WallMs};
-use crate::replica::{AcceptedWrite, Input, LinkId, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError};
+use crate::replica::{
+    AcceptedWrite, Input, LinkId, MonoMs, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError,
+};
 use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
 
 /// The members of the cluster by this node's configuration.
@@ -184,6 +186,11 @@ impl NodeHandle {
     /// Reports that a [`SendOrder`](crate::replica::SendOrder) failed.
     pub fn send_failed(&self, link: LinkId, rejection: Option<Rejection>) {
         self.feed(Input::SendFailed { link, rejection });
+    }
+
+    /// Returns the replica's monotonic time.
+    pub(super) fn mono_time(&self) -> MonoMs {
+        MonoMs(self.shared.epoch.elapsed().as_millis() as u64)
     }
 
     pub(super) fn feed(&self, input: Input) {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{NodeHandle, ServiceState};
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
-use crate::replica::{LinkId, MonoMs};
+use crate::replica::LinkId;
 use crate::roles::{Directory, Fitness, HeldOps, RoleChoice};
 
 pub(super) struct Roles {
@@ -58,10 +58,6 @@ impl NodeHandle {
         self.role_report().claims()
     }
 
-    pub(super) fn role_time(&self) -> MonoMs {
-        MonoMs(self.shared.epoch.elapsed().as_millis() as u64)
-    }
-
     fn fitness(&self) -> Fitness {
         match self.service_state() {
             _ if self.shared.ordering.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
@@ -77,7 +73,7 @@ impl NodeHandle {
         let mut choice = self.shared.roles.choice.lock();
         change(&mut choice);
         let before = choice.report().primary;
-        let now = self.role_time();
+        let now = self.mono_time();
         choice.decide(now, self.fitness());
         let view = self.view();
         choice.set_lagging(self.is_receiving_state() || view.read_only || self.shared.disk_reserve.refuses_peers());

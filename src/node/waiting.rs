@@ -80,7 +80,7 @@ impl NodeHandle {
 
     /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
     pub(super) fn hurry(&self) {
-        let beat = self.shared.epoch.elapsed().as_millis() as u64 / BEAT_MS;
+        let beat = self.mono_time().0 / BEAT_MS;
         if self.shared.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
             self.feed(Input::Hurry);
         }

@@ -145,7 +145,7 @@ impl NodeHandle {
 
     fn try_open<'a>(&'a self, gate: Option<RwLockReadGuard<'a, ()>>) -> Result<OrderedWrite<'a>, Route> {
         let mut choice = self.shared.roles.choice.lock();
-        if choice.is_stale(self.role_time()) {
+        if choice.is_stale(self.mono_time()) {
             return Err(Route::Wait);
         }
         let route = choice.standing().route;

@@ -246,6 +246,11 @@ pub(super) fn compose(arguments: &[&str], environment: &[(&str, &str)]) {
     succeed(bash.args(arguments).envs(environment.iter().copied()).current_dir(env!("CARGO_MANIFEST_DIR")));
 }
 
+pub(super) fn assert_never_crashed(node: usize) {
+    let state = docker(&["inspect", "-f", "{{.RestartCount}} {{.State.OOMKilled}}", NODES[node]]);
+    assert_eq!(state, "0 false", "node{node} ended by itself");
+}
+
 pub(super) fn until_healthy() {
     let began = Instant::now();
     loop {

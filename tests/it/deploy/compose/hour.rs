@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use self::applications::{Application, Cache, Leaderboard, Limiters, Sessions};
 use self::queues::{ListQueue, StreamQueue};
 use self::site::Site;
-use super::cluster::{ALL, Cluster};
+use super::cluster::{ALL, Cluster, assert_never_crashed};
 use crate::support::random::Random;
 use crate::support::scaled;
 
@@ -60,7 +60,7 @@ async fn applications_lose_nothing_and_resources_stay_flat() {
         faults::until_peers_have_all(&cluster, site.node).await;
     }
     for site in &sites {
-        faults::assert_never_crashed(site.node);
+        assert_never_crashed(site.node);
         for (database, application) in &applications {
             application.audit(&mut site.connect(*database).unwrap()).unwrap();
         }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use causeway_checker::history::{NodeId, Volume, What};
 
-use super::cluster::{ALL, Cluster, NODES, docker};
+use super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
 use crate::support::api::{Api, reading, send};
 use crate::support::history::Recorder;
 use crate::support::load::{Load, Plan};
@@ -86,8 +86,7 @@ async fn soak_stays_consistent_with_bounded_resources() {
     recorder.judge("compose-soak");
     for (node, api) in &plan.nodes {
         api.until_trimmed(LOG_BYTES as u64).await;
-        let crashes = docker(&["inspect", "-f", "{{.RestartCount}} {{.State.OOMKilled}}", NODES[*node as usize]]);
-        assert_eq!(crashes, "0 false", "node{node} ended by itself");
+        assert_never_crashed(*node as usize);
     }
     let grown = grown(&samples);
     assert!(grown.is_empty(), "{}\n{told}", grown.join("\n"));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, sleep_until};
 
-use super::super::cluster::{ALL, Cluster, NODES, docker};
+use super::super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
 use super::CACHE;
 use super::site::Site;
 use crate::support::until;
@@ -77,9 +77,4 @@ pub(super) async fn until_peers_have_all(cluster: &Cluster, node: usize) {
         until(async || (status().await == 404).then_some(()), async || format!("node{peer} lacks ops of node{node}"))
             .await;
     }
-}
-
-pub(super) fn assert_never_crashed(node: usize) {
-    let state = docker(&["inspect", "-f", "{{.RestartCount}} {{.State.OOMKilled}}", NODES[node]]);
-    assert_eq!(state, "0 false", "node{node} ended by itself");
 }
