@@ -192,11 +192,13 @@ impl RangeRemoval<'_> {
         for element in walks.flatten_ok() {
             let Element { address, name, value, .. } = element??;
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
-            all_resets += call.keys.resets_of_removal(key, &address)?;
-            let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()
-                || all_resets > MAX_RESETS;
-            if is_full && !names.is_empty() && call.transaction.is_none() {
-                return Ok(RemovalBatch { names, is_last: false });
+            if call.transaction.is_none() {
+                all_resets += call.keys.resets_of_removal(key, &address)?;
+                let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()
+                    || all_resets > MAX_RESETS;
+                if is_full && !names.is_empty() {
+                    return Ok(RemovalBatch { names, is_last: false });
+                }
             }
             call.keys.check(Limit::OpBytes, bytes)?;
             names.push(name);
