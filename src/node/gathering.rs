@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::replica::BEAT_MS;
+use crate::replica::{BEAT_MS, HURRY_MS};
 
 /// Fewer clients never wait for each other.
 const MIN_WRITES: usize = 5;
@@ -49,7 +49,7 @@ impl Gathering {
 
     /// Clients that wait for peers don't come back in time, and must not wait for others.
     pub(super) fn suspend(&mut self, now: Instant) {
-        *self = Self { suspended_until: Some(now + 2 * BEAT), ..Self::default() };
+        *self = Self { suspended_until: Some(now + Duration::from_millis(HURRY_MS)), ..Self::default() };
     }
 
     /// Returns until when so many queued writes wait for more.

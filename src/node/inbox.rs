@@ -179,3 +179,32 @@ impl Inbox {
         let _ = self.is_closed.subscribe().wait_for(|is_closed| *is_closed).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Its wait begins in the future, so that it can't end during a test.
+    fn gathering_inbox() -> Inbox {
+        let inbox = Inbox::default();
+        inbox.state.lock().gathering.begin(Instant::now() + Duration::from_secs(3_600), FULL_WRITES);
+        inbox
+    }
+
+    #[test]
+    fn bytes_of_a_full_group_end_the_wait() {
+        let inbox = gathering_inbox();
+        for (bytes, taken) in [(GROUP_BYTES - 1, 0), (1, 2)] {
+            assert!(inbox.send_write(Command::Input(Input::Tick), bytes).is_ok());
+            assert_eq!(inbox.take().len(), taken);
+        }
+    }
+
+    #[test]
+    fn client_that_waits_for_peers_ends_the_wait() {
+        let inbox = gathering_inbox();
+        assert!(inbox.send(Command::Input(Input::Hurry)).is_ok());
+        assert_eq!(inbox.take().len(), 1);
+        assert!(!inbox.state.lock().gathering.is_busy(Instant::now()));
+    }
+}

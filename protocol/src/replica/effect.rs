@@ -93,8 +93,8 @@ pub enum Input {
     RoundTrip { link: LinkId, took_ms: u64 },
     /// A request waits for a peer's next statement. The peer gets a digest as soon as the link allows, unless it gets ops.
     Ask { link: LinkId },
-    /// A client waits until peers have this node's ops. For two [beats](super::BEAT_MS), no link holds a push back. So one such
-    /// input in each beat serves all clients. For one digest interval, a peer that has buffered ops gets digests more often.
+    /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link holds a push back.
+    /// For one digest interval, a peer that has buffered ops gets digests more often.
     Hurry,
     /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::message::{Echo, Push, Statement};
 use super::peer_progress::{self, PeerProgress};
-use super::window::{BEAT_MS, InFlight, PushPayload, SendWindow};
+use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{Replica, ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
 
@@ -304,7 +304,7 @@ impl Replica {
         if now < link.retry_at {
             return LinkAction::Wait(link.retry_at);
         }
-        let is_awaited = link.is_asked || self.hurried.is_some_and(|at| now.0 < at.0 + 2 * BEAT_MS);
+        let is_awaited = link.is_asked || self.hurried.is_some_and(|at| now.0 < at.0 + HURRY_MS);
         if let Some(beat) = link.window.held_until()
             && now < beat
             && !is_awaited

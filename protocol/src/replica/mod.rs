@@ -129,7 +129,7 @@ pub use protocol::Protocol;
 pub use removal::DiskShortage;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 pub use two_primaries::TwoPrimaries;
-pub use window::{BEAT_MS, MAX_IN_FLIGHT};
+pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{
     Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,

@@ -30,6 +30,8 @@ pub const MAX_IN_FLIGHT: usize = 32;
 
 /// The time between two beats.
 pub const BEAT_MS: u64 = 10;
+/// How long an [`Input::Hurry`](super::Input::Hurry) lasts. One in each beat then serves all clients.
+pub const HURRY_MS: u64 = 2 * BEAT_MS;
 /// A push with so many ops makes its link busy.
 const BUSY_OPS: u64 = 16;
 

@@ -1,5 +1,5 @@
-//! The [`BlockCounts`] of large lists and sorted sets. Each write corrects them, and walks over the blocks that have become too
-//! large or unknown. It leaves the rest of a long walk to the task that sweeps.
+//! The [`BlockCounts`] of large lists, sorted sets and streams. Each write corrects them, and walks over the blocks that have become
+//! too large or unknown. It leaves the rest of a long walk to the task that sweeps.
 //!
 //! All counts are in memory, at less than a byte for an element with a short name, and each read version has its own. The changed
 //! ones are saved with each checkpoint, and a replay corrects them like any write.
