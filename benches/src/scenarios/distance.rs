@@ -22,13 +22,17 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
             builds.push((name, DistantSites::start(&bench.directory()?, &binary, delay, &[])?));
         }
         for (load, pace) in PACES {
+            let case = format!("{delay_ms} ms each way, {load}");
+            if !bench.wants(&case) {
+                continue;
+            }
             let mut rows = Vec::from_iter(builds.iter().map(|(name, _)| Row::new(name)));
             for _ in 0..bench.options.rounds {
                 for ((_, sites), row) in builds.iter().zip(&mut rows) {
                     measure(bench, sites, pace, row)?;
                 }
             }
-            bench.report.compare(&format!("{delay_ms} ms each way, {load}"), rows);
+            bench.report.compare(&case, rows);
         }
     }
     Ok(())
