@@ -4,6 +4,7 @@
 //! they began. It begins no push while those under way have the bytes of a full batch, and a chunk travels alone.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -328,11 +329,12 @@ impl Sender {
             let span = observer.trying(push.to, &url, carried.unwrap_or(&wanted));
             (batch.map_err(|error: StorageError| PushFailure::Unreadable(error.to_string())), span)
         };
-        if is_in_memory {
-            return read();
-        }
-        let batch = tokio::task::spawn_blocking(read).await;
-        batch.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error.to_string())), Span::none()))
+        let batch = if is_in_memory {
+            catch_unwind(AssertUnwindSafe(read)).map_err(|_| "the read panicked".to_owned())
+        } else {
+            tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())
+        };
+        batch.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error)), Span::none()))
     }
 
     /// Adapts the batch limit to how the last push or chunk went.

@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -84,7 +85,8 @@ impl Setup {
         // Each node needs its own subscriber, so that its spans stay separate.
         let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
         let runtime = Background(Some(runtime_with(Dispatch::new(subscriber))));
-        let tries = Arc::new(Tries { inner: telemetry.observer(), failed: Mutex::default() });
+        let tries =
+            Arc::new(Tries { inner: telemetry.observer(), failed: Mutex::default(), panics: AtomicBool::default() });
         let (storage, recovered) = self.open().await;
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, tries.clone());
@@ -202,9 +204,14 @@ pub(super) async fn set_traced(api: &Api, key: &str, value: &str, trace_id: &str
 pub(super) struct Tries {
     inner: Arc<dyn Observer>,
     failed: Mutex<Vec<&'static str>>,
+    panics: AtomicBool,
 }
 
 impl Tries {
+    pub(super) fn panic_at_next_push(&self) {
+        self.panics.store(true, Ordering::SeqCst);
+    }
+
     pub(super) fn failed(&self) -> Vec<&'static str> {
         self.failed.lock().unwrap().clone()
     }
@@ -228,6 +235,7 @@ impl Observer for Tries {
     }
 
     fn trying(&self, peer: Option<NodeId>, address: &str, ops: &[OpRange]) -> Span {
+        assert!(!self.panics.swap(false, Ordering::SeqCst), "the test asked for this panic");
         self.inner.trying(peer, address, ops)
     }
 

@@ -85,6 +85,16 @@ async fn another_clusters_node_is_refused() {
     assert_eq!(nodes[1].api.read("key").await, None);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn panic_while_a_push_is_built_fails_only_that_push() {
+    let plan = Plan::of(2, true).await;
+    let nodes = plan.start().await;
+    nodes[0].tries.panic_at_next_push();
+    nodes[0].api.set("key", "value").await;
+    nodes[0].until_failed("unreadable").await;
+    nodes[1].api.until_reads("key", "value").await;
+}
+
 /// Swaps the targets of node0's links, like the addresses of containers that are reconnected in another order.
 fn swap(plan: &Plan, first: &Node, second: &Node) {
     plan.way(0, 1).lead_to(first.port);
