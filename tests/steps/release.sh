@@ -3,8 +3,12 @@
 
 release_steps=(
   tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
-  pods 'long&' compose swarm guide dockerfile
+  long removals cliffs pods 'schedules&' compose swarm guide dockerfile
 )
+
+long_faults='test(/^faults::.*::long_/)'
+long_removals='test(/^redis::removals::.*::long_/)'
+long_cliffs='test(/^redis::cliffs::/)'
 
 step_licences() {
   need_python licences tests/licences/requirements.txt
@@ -43,9 +47,10 @@ step_package() {
     --package causeway-client --package causeway-protocol --package causeway
 }
 
-# The tests of processes, with more kills and disk faults than in CI. The steps `conformance` and `long` have the others.
+# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `long`, `removals` and `cliffs`
+# have the others.
 step_static() {
-  local others='test(/^cluster::scenarios::/) | test(/^(faults|redis::removals)::.*::long_/) | test(/^redis::cliffs::/)'
+  local others="test(/^cluster::scenarios::/) | $long_faults | $long_removals | $long_cliffs"
   need_static_binary
   need_haproxy
   need_nextest
@@ -179,10 +184,11 @@ step_console() {
   run_ignored "${tests_of[console]}" --test-threads 1
 }
 
-long_removals='test(/^redis::removals::.*::long_/)'
-long_cliffs='test(/^redis::cliffs::/)'
+step_long() {
+  need_static_binary
+  run_ignored "(($long_tests) - binary_id(causeway::it)) | $long_faults"
+}
 
-# These two are parts of the step `long`.
 step_removals() {
   run_capped "$long_removals"
 }
@@ -191,7 +197,7 @@ step_cliffs() {
   run_capped "$long_cliffs"
 }
 
-run_capped() { # run_capped FILTER: the image has a name of its own, because other steps build theirs meanwhile
+run_capped() { # run_capped FILTER: the image has a name of its own, so that other steps can run meanwhile
   export CAUSEWAY_IMAGE=causeway-test:capped
   need_static_binary
   need_docker
@@ -199,10 +205,8 @@ run_capped() { # run_capped FILTER: the image has a name of its own, because oth
   run_ignored "$1" --test-threads 1 --success-output final
 }
 
-step_long() {
-  run_ignored "($long_tests) - ${tests_of[compose]} - $long_removals - $long_cliffs"
-  (step_removals)
-  (step_cliffs)
+step_schedules() {
+  cargo test --no-run --locked --quiet
   timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
   timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages
