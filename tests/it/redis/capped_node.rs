@@ -11,8 +11,6 @@ use crate::support::{free_ports, setting, until};
 
 /// A large command may have to wait for many others.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// The highest value. With the default, the machine's speed would decide whether a test passes.
-const MAX_SCRIPT_MS: u64 = 60_000;
 
 fn docker(arguments: &str) -> String {
     let output = Command::new("docker").args(arguments.split(' ')).output().expect("this test needs Docker");
@@ -42,7 +40,6 @@ impl CappedNode {
         let peers = [0, 1, 2].map(|peer| format!("{peer}=http://127.0.0.1:{}", peer_ports[peer])).join(",");
         let container = docker(&format!(
             "run --detach --memory 1g --memory-swap 1g --network host --volume /data --no-healthcheck \
-            --env CAUSEWAY_MAX_SCRIPT_MS={MAX_SCRIPT_MS} \
             --env CAUSEWAY_NODE_ID={id} --env CAUSEWAY_PEERS={peers} --env CAUSEWAY_LISTEN=127.0.0.1:{http_port} \
             --env CAUSEWAY_REDIS_LISTEN=127.0.0.1:{redis_port} --env CAUSEWAY_PEER_LISTEN=127.0.0.1:{} {}",
             peer_ports[id],
