@@ -150,7 +150,11 @@ impl Replica {
     /// A peer reported how long ago another process with this node's id was last proven to be alive.
     pub(super) fn duplicate_id_reported(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        if age_ms < PROOF_MS {
+        // The age lacks the answer's travel time, so a slow answer makes a proof look newer. An old proof may only extend
+        // a claim: it would otherwise restart the one that has just ended.
+        let has_claim = self.duplicate_ids.claims.contains_key(&self.options.node);
+        let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
+        if age_ms < max_age_ms {
             self.claim_duplicate_id(now, self.options.node, proven, effects);
         }
     }

@@ -116,6 +116,21 @@ fn own_id_at_a_peer_address_alerts_both_processes() {
 }
 
 #[test]
+fn late_report_does_not_restart_an_ended_warning() {
+    for (age_ms, restarts) in [(PROOF_MS - 10, false), (PROOF_MS / 2, false), (PROOF_MS / 2 - 1, true)] {
+        let options = ReplicaOptions::new("test", NodeId(0), vec![None]);
+        let mut replica = Replica::new(options, seed(1), Recovered::default());
+        replica.duplicate_id_reported(at(1_000), 0, &mut Vec::new());
+        assert!(replica.view().duplicate_ids.contains_key(&NodeId(0)));
+        drop(replica.handle(at(1_000 + PROOF_MS), Input::Tick, &no_keys()));
+        assert!(replica.view().duplicate_ids.is_empty());
+
+        replica.duplicate_id_reported(at(1_005 + PROOF_MS), age_ms, &mut Vec::new());
+        assert_eq!(replica.view().duplicate_ids.contains_key(&NodeId(0)), restarts, "a proof of {age_ms} ms ago");
+    }
+}
+
+#[test]
 fn a_node_that_reaches_itself_is_no_duplicate() {
     let options = ReplicaOptions::new("test", NodeId(0), vec![None]);
     let mut replica = Replica::new(options, seed(1), Recovered::default());
