@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 LONGEST_TIMEOUT_SECONDS = 300.0
 # What is left for the way back, when a node may wait.
 WAY_BACK_SECONDS = 1.0
-USER_AGENT = "causeway-client/0.4.0"
+USER_AGENT = "causeway-client/0.5.0"
 _VISIBLE = re.compile("[!-~]+")
 
 
