@@ -54,7 +54,8 @@ pub(super) enum WorkOutcome {
     /// The new floor of the log.
     Trim(Result<VersionVector, StorageError>),
     Install(Result<Box<InstalledState>, StorageError>),
-    PeerVersions(Result<(), StorageError>),
+    /// A change of the directory's identity file.
+    Identity(Result<(), StorageError>),
 }
 
 /// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the

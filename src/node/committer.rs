@@ -25,6 +25,8 @@ pub(super) enum Work {
     Install { builder: Box<StateBuilder> },
     /// Store the versions that the peers last spoke.
     PeerVersions(BTreeMap<String, u32>),
+    /// Store that the node has caught up for the first time.
+    NoteJoined,
 }
 
 pub(super) struct Committer {
@@ -47,8 +49,9 @@ impl Committer {
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
             Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.disk().close_log_section())),
             Work::PeerVersions(peers) => {
-                WorkOutcome::PeerVersions(attempt(|| self.storage.disk().store_peer_versions(peers)))
+                WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_versions(peers)))
             }
+            Work::NoteJoined => WorkOutcome::Identity(attempt(|| self.storage.disk().note_joined())),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))

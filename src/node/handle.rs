@@ -53,6 +53,8 @@ pub(super) struct HandleShared {
     pub(super) commands: Arc<Inbox>,
     pub(super) view: watch::Receiver<Arc<View>>,
     pub(super) catch_up: watch::Receiver<CatchUp>,
+    /// Whether the node had never caught up before this start.
+    pub(super) began_new: bool,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,

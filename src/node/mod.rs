@@ -51,7 +51,7 @@ pub use crate::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use crate::roles::{Directory, ListedPeer};
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use boots::BootId;
-pub use catch_up::CatchUp;
+pub use catch_up::{CatchUp, StalledJoin};
 pub use disk_reserve::DiskReserveReached;
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};

@@ -161,8 +161,8 @@ impl Owner {
                     WorkOutcome::Commit(outcome) => self.committed(outcome),
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
                     WorkOutcome::Install(outcome) => self.installed(outcome),
-                    WorkOutcome::PeerVersions(Ok(())) => {}
-                    WorkOutcome::PeerVersions(Err(error)) => tracing::warn!(%error, "can't store the peers' versions"),
+                    WorkOutcome::Identity(Ok(())) => {}
+                    WorkOutcome::Identity(Err(error)) => tracing::warn!(%error, "can't store what the peers have told"),
                 }
             }
             Command::Stop => self.waiting.stopping = true,
@@ -237,7 +237,8 @@ impl Owner {
         if self.waiting.committing {
             return None;
         }
-        let upkeep = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
+        let joined = self.catch_up.take_joined().then_some(Work::NoteJoined);
+        let upkeep = joined.or_else(|| self.peer_versions.take_changed().map(Work::PeerVersions)).or_else(|| self.trim());
         let work = upkeep.or_else(|| self.group()).or_else(|| self.installation());
         self.waiting.committing = work.is_some();
         work

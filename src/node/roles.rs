@@ -63,6 +63,7 @@ impl NodeHandle {
             _ if self.shared.ordering.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
             ServiceState::Serving => Fitness::Serving,
             ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
+            ServiceState::CatchingUp if self.shared.began_new => Fitness::Joining,
             ServiceState::CatchingUp => Fitness::CatchingUp,
             ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }

@@ -34,7 +34,7 @@ impl NodeHandle {
             ServiceState::ReadOnly
         } else if self.is_draining() {
             ServiceState::Draining
-        } else if self.catch_up() == CatchUp::UnderWay {
+        } else if self.catch_up() == CatchUp::UnderWay || self.is_joining() {
             ServiceState::CatchingUp
         } else {
             ServiceState::Serving

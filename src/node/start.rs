@@ -77,6 +77,7 @@ pub fn start(
 ) -> io::Result<RunningNode> {
     let NodeOptions { replica: replica_options, seed, admission, addresses, min_free_bytes, max_log_bytes } = options;
     let members = members(&replica_options, addresses);
+    let began_new = storage.disk().is_new();
     let (request_senders, report_requests) =
         replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
     let history = Arc::new(History::behind(recovered.checkpoint.position));
@@ -103,7 +104,7 @@ pub fn start(
         trimming: Trimming::new(max_log_bytes),
         disk_reserve: disk_reserve.clone(),
         peer_versions: PeerVersions::new(members.addresses.clone(), storage.disk().versions()),
-        catch_up: CatchUpTracker::new(members.own, orders.len()),
+        catch_up: CatchUpTracker::new(members.own, orders.len(), began_new),
         orders: order_senders,
         sink: sink.clone(),
         events: events.clone(),
@@ -120,6 +121,7 @@ pub fn start(
         commands,
         view,
         catch_up,
+        began_new,
         disk_reserve,
         storage,
         writes,

@@ -158,7 +158,7 @@ impl From<OrderRefusal> for CommandError {
         match error {
             OrderRefusal::Unwritable(error) => error.into(),
             OrderRefusal::NoMajority => refusal("NOREPLICAS", error.to_string()),
-            OrderRefusal::OlderPeer(_) => refusal("ERR", error.to_string()),
+            OrderRefusal::OlderPeer(_) | OrderRefusal::NotJoined(_) => refusal("ERR", error.to_string()),
         }
     }
 }

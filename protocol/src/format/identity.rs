@@ -26,6 +26,8 @@ pub struct StoredIdentity {
     pub peer_versions: BTreeMap<String, u32>,
     /// Whether the directory never held a value that needs protocol 3, although its format allows them.
     pub is_plain: bool,
+    /// Whether the node has never caught up with a peer. Releases before 0.5.0 drop this field.
+    pub is_new: bool,
 }
 
 #[derive(Encode, Decode)]
@@ -45,20 +47,22 @@ struct IdentityDto<'a> {
     peer_versions: Option<BTreeMap<String, u32>>,
     #[n(6)]
     is_plain: Option<bool>,
+    #[n(7)]
+    is_new: Option<bool>,
 }
 
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {
-    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions, is_plain } = identity;
-    let (began_empty, is_plain) = (began_empty.then_some(true), is_plain.then_some(true));
+    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions, is_plain, is_new } = identity;
+    let [began_empty, is_plain, is_new] = [began_empty, is_plain, is_new].map(|is_set| is_set.then_some(true));
     let peer_versions = (!peer_versions.is_empty()).then(|| peer_versions.clone());
     dto::seal(
         VERSION,
-        &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions, is_plain },
+        &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions, is_plain, is_new },
     )
 }
 
 pub fn decode(bytes: &[u8]) -> Result<StoredIdentity, FormatError> {
-    let IdentityDto { format, cluster, node, log, began_empty, peer_versions, is_plain } =
+    let IdentityDto { format, cluster, node, log, began_empty, peer_versions, is_plain, is_new } =
         dto::open(WHAT, VERSION, bytes)?;
     let (began_empty, peer_versions) = (began_empty.unwrap_or_default(), peer_versions.unwrap_or_default());
     Ok(StoredIdentity {
@@ -69,5 +73,6 @@ pub fn decode(bytes: &[u8]) -> Result<StoredIdentity, FormatError> {
         began_empty,
         peer_versions,
         is_plain: is_plain.unwrap_or_default(),
+        is_new: is_new.unwrap_or_default(),
     })
 }

@@ -54,6 +54,8 @@ pub enum Fitness {
     ReadOnly,
     /// It lacks older ops of a peer.
     CatchingUp,
+    /// It lacks older ops of a peer, and has never caught up. So it may have no data at all.
+    Joining,
     /// It drains or stops.
     Unfit,
 }
@@ -181,7 +183,7 @@ pub struct RoleChoice {
     vacant_since: Option<MonoMs>,
     is_catching_up: bool,
     /// Whether it has had no linked peer that serves while it catches up. It then counts as serving, or its ordered writes
-    /// would have no primary.
+    /// would have no primary. A joining node is never stranded.
     is_stranded: bool,
 }
 
@@ -249,9 +251,9 @@ impl RoleChoice {
 
     fn note_catch_up(&mut self, now: MonoMs, fitness: Fitness) {
         let view = &self.view;
-        self.is_catching_up = fitness == Fitness::CatchingUp;
+        self.is_catching_up = matches!(fitness, Fitness::CatchingUp | Fitness::Joining);
         let has_no_help = view.orders(&view.own) && !view.peer_reports().any(|peer| view.may_follow(peer));
-        self.is_stranded = self.is_catching_up && now.0 >= CATCH_UP_MS && (self.is_stranded || has_no_help);
+        self.is_stranded = fitness == Fitness::CatchingUp && now.0 >= CATCH_UP_MS && (self.is_stranded || has_no_help);
     }
 
     fn choose_primary(&mut self, now: MonoMs) {

@@ -125,7 +125,10 @@ fn add(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     let more = format!("export CAUSEWAY_NODE=\"$CAUSEWAY_NODE,{}\"", client_urls(hosts));
     plan.replace(CLIENT_ENV, format!("{}\n{more}\n", environment.trim_end()));
     plan.write()?;
-    output::line("Copy each folder to its host. Start the new nodes, then restart the others one by one.")
+    output::line(
+        "Copy each folder to its host. Restart the running nodes one by one, and then start the new nodes.\n\
+         A new node gets its data only from nodes that list it.",
+    )
 }
 
 fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {

@@ -105,8 +105,8 @@ async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     let why = match node.catch_up() {
         _ if node.is_receiving_state() => "this node is receiving a state transfer",
         CatchUp::UnderWay => "this node may still lack writes from before its start",
-        CatchUp::Stalled => "this node lacks writes of a peer that does not send them",
-        CatchUp::CutOff if node.view().totals.keys == 0 => "this node is empty, and reaches none of its peers",
+        CatchUp::Stalled(_) => "this node lacks writes of a peer that does not send them",
+        CatchUp::CutOff if node.view().totals.keys == 0 => "this node is empty, and reaches no peer that has data",
         CatchUp::CutOff | CatchUp::Done => return Ok(()),
     };
     Err(Problem::new(Kind::CatchingUp, format!("{why}: take the backup later, or from another node")))

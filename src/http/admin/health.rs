@@ -9,7 +9,7 @@ use crate::causality::MAX_INCARNATIONS;
 use crate::http::common::problem::{Kind, Problem};
 use crate::http::common::refusals::refusals;
 use crate::http::common::view::NO_STORE;
-use crate::node::{CatchUp, Draining};
+use crate::node::{Draining, ServiceState};
 
 /// The answer to a health check when all is well.
 type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);
@@ -70,7 +70,7 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
 /// Check whether the node is ready and has caught up
 ///
 /// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
-/// that is cut off passes. A query is ignored.
+/// that is cut off passes. A node that has never caught up also fails while a peer answers but sends nothing. A query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -79,9 +79,10 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
     ),
 )]
 pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, Problem> {
-    let catch_up = state.node.catch_up();
+    let node = state.node.clone();
     let healthy = ready(state).await?;
-    if catch_up == CatchUp::UnderWay {
+    node.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
+    if node.service_state() == ServiceState::CatchingUp {
         return Err(Problem::new(Kind::CatchingUp, "this node may still lack writes from before its start"));
     }
     Ok(healthy)

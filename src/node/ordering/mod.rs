@@ -17,7 +17,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{NodeHandle, SubmitError};
+use super::{NodeHandle, StalledJoin, SubmitError};
 use crate::causality::VersionVector;
 use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
 use crate::format::role::OrderedSettings;
@@ -52,6 +52,8 @@ pub enum OrderRefusal {
     NoMajority,
     #[error("ordered databases need the new release on every node, but node {0} has an older one: upgrade it")]
     OlderPeer(u32),
+    #[error(transparent)]
+    NotJoined(#[from] StalledJoin),
 }
 
 #[derive(Default)]
@@ -131,6 +133,7 @@ impl NodeHandle {
 
     fn check_takes_part(&self) -> Result<(), OrderRefusal> {
         self.check_writable()?;
+        self.check_join()?;
         if self.shared.disk_reserve.refuses_peers() && self.standing().route != Route::Here {
             // The write could not come back from the primary.
             self.has_room().map_err(SubmitError::from)?;

@@ -139,6 +139,7 @@ impl DiskStorage {
         let store = path.join(STORE);
         if !store.try_exists().map_err(|error| directory::io_error(&store, error))? {
             claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
+            claimed.set_new(true).map_err(|error| directory::io_error(path, error))?;
             create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
             tracing::info!("there was no data yet: this node begins with an empty store");
         }
@@ -258,6 +259,16 @@ impl DiskStorage {
     /// Replaces [`StoredVersions::peers`], durably.
     pub fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
         self.generations.directory.store_peer_versions(peers).map_err(StorageError::File)
+    }
+
+    /// Whether this store began empty or from a backup, and its node has not caught up with a peer since.
+    pub fn is_new(&self) -> bool {
+        self.generations.directory.is_new()
+    }
+
+    /// Ends [`is_new`](Self::is_new), durably.
+    pub fn note_joined(&self) -> Result<(), StorageError> {
+        self.generations.directory.set_new(false).map_err(StorageError::File)
     }
 
     pub fn log_id(&self) -> LogId {

@@ -1,6 +1,7 @@
 //! Three processes, one of which is cut off for a while.
 
 mod balancer;
+mod joining;
 mod messages;
 mod messages_under_faults;
 mod readiness;

@@ -70,7 +70,7 @@
 {{- end }}
 {{- range untilStep (add $first $running | int) (add $first $wanted | int) 1 }}
 {{- if not (contains (printf ",%d=" .) $listed) }}
-{{- fail (printf "node %d would be ready without data, because no node lists it: set `joining` first. %s" . $steps) }}
+{{- fail (printf "node %d would get no data and never be ready, because no node lists it: set `joining` first. %s" . $steps) }}
 {{- end }}
 {{- end }}
 {{- range untilStep (add $first $wanted | int) (add $first $running | int) 1 }}

@@ -130,6 +130,7 @@ pub(super) fn identity() -> StoredIdentity {
         began_empty: false,
         peer_versions: Default::default(),
         is_plain: false,
+        is_new: false,
     }
 }
 

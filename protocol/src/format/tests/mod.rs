@@ -116,8 +116,8 @@ proptest! {
     }
 
     #[test]
-    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_plain: bool) {
-        let identity = identity::StoredIdentity { format, cluster, node: crate::causality::NodeId(node), log, began_empty: false, peer_versions: Default::default(), is_plain };
+    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_plain: bool, is_new: bool) {
+        let identity = identity::StoredIdentity { format, cluster, node: crate::causality::NodeId(node), log, began_empty: false, peer_versions: Default::default(), is_plain, is_new };
         prop_assert_eq!(identity::decode(&identity::encode(&identity)), Ok(identity));
     }
 

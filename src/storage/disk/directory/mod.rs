@@ -160,6 +160,14 @@ impl LockedDirectory {
         self.update(|identity| identity.peer_versions = peers)
     }
 
+    pub(super) fn is_new(&self) -> bool {
+        self.identity().is_new
+    }
+
+    pub(super) fn set_new(&self, is_new: bool) -> io::Result<()> {
+        if self.is_new() == is_new { Ok(()) } else { self.update(|identity| identity.is_new = is_new) }
+    }
+
     fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
         let mut identity = self.identity();
         let mut changed = identity.clone();
@@ -260,6 +268,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         began_empty: true,
         peer_versions: BTreeMap::new(),
         is_plain: false,
+        is_new: true,
     };
     write_identity(path, &stored)?;
     Ok(stored)

@@ -42,7 +42,7 @@ fn healthcheck(port: u16, options: &[&str]) -> Run {
 }
 
 /// Checks all that the Redis port says of the node's role.
-fn expect_role(mut client: Client, state: &str, link: Option<&str>) {
+pub(super) fn expect_role(mut client: Client, state: &str, link: Option<&str>) {
     let [pong, info, role, hello] = &client.pipeline("PING; INFO; ROLE; HELLO 3")[..] else { panic!() };
     let info = info.as_str().unwrap();
     let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -57,7 +57,7 @@ fn expect_role(mut client: Client, state: &str, link: Option<&str>) {
 }
 
 /// Checks all that HTTP and the commands say of a node that is catching up, or else serving.
-async fn expect_catching_up(api: &Api, port: u16, is_catching_up: bool) {
+pub(super) async fn expect_catching_up(api: &Api, port: u16, is_catching_up: bool) {
     for path in ["/read?key=session", "/keys", "/conflicts"] {
         assert_eq!(api.get(path).await.header("causeway-catching-up"), is_catching_up.then_some("1"), "{path}");
     }
