@@ -56,6 +56,7 @@ pub(super) enum WorkOutcome {
     Install(Result<Box<InstalledState>, StorageError>),
     /// A change of the directory's identity file.
     Identity(Result<(), StorageError>),
+    DirectoryCheck(Result<(), StorageError>),
 }
 
 /// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the

@@ -27,6 +27,8 @@ pub(super) enum Work {
     PeerVersions(BTreeMap<String, u32>),
     /// Store that the node has caught up for the first time.
     NoteJoined,
+    /// Check that the data directory is still there.
+    CheckDirectory,
 }
 
 pub(super) struct Committer {
@@ -52,6 +54,7 @@ impl Committer {
                 WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_versions(peers)))
             }
             Work::NoteJoined => WorkOutcome::Identity(attempt(|| self.storage.disk().note_joined())),
+            Work::CheckDirectory => WorkOutcome::DirectoryCheck(attempt(|| self.storage.disk().check_in_place())),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))

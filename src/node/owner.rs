@@ -64,6 +64,7 @@ pub(super) struct InProgress {
     held_back: VecDeque<Command>,
     /// The known damage of the store at the last check.
     damage: Damage,
+    is_directory_check_due: bool,
     warnings: KeyWarnings,
     next_request: u64,
     writes: BTreeMap<RequestId, AdmittedRequest<WriteReply>>,
@@ -161,7 +162,8 @@ impl Owner {
                     WorkOutcome::Commit(outcome) => self.committed(outcome),
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
                     WorkOutcome::Install(outcome) => self.installed(outcome),
-                    WorkOutcome::Identity(Ok(())) => {}
+                    WorkOutcome::DirectoryCheck(Err(error)) => self.stop_writing(&error),
+                    WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => {}
                     WorkOutcome::Identity(Err(error)) => tracing::warn!(%error, "can't store what the peers have told"),
                 }
             }
@@ -195,14 +197,16 @@ impl Owner {
                 self.history.visible(through, wall_now());
                 self.feed(Input::Persisted { through });
             }
-            Err(error) => {
-                tracing::error!(%error, "a commit failed: this node is READ-ONLY until it is restarted");
-                self.waiting.staged = CommitBatch::default();
-                self.waiting.staged_own = None;
-                self.feed(Input::PersistFailed);
-                self.lose_messages();
-            }
+            Err(error) => self.stop_writing(&error),
         }
+    }
+
+    fn stop_writing(&mut self, error: &StorageError) {
+        tracing::error!(%error, "commits fail: this node is READ-ONLY until it is restarted");
+        self.waiting.staged = CommitBatch::default();
+        self.waiting.staged_own = None;
+        self.feed(Input::PersistFailed);
+        self.lose_messages();
     }
 
     fn installed(&mut self, outcome: Result<Box<InstalledState>, StorageError>) {
@@ -237,11 +241,17 @@ impl Owner {
         if self.waiting.committing {
             return None;
         }
-        let joined = self.catch_up.take_joined().then_some(Work::NoteJoined);
-        let upkeep = joined.or_else(|| self.peer_versions.take_changed().map(Work::PeerVersions)).or_else(|| self.trim());
-        let work = upkeep.or_else(|| self.group()).or_else(|| self.installation());
+        let work = self.upkeep().or_else(|| self.group()).or_else(|| self.installation());
         self.waiting.committing = work.is_some();
         work
+    }
+
+    fn upkeep(&mut self) -> Option<Work> {
+        if self.catch_up.take_joined() {
+            return Some(Work::NoteJoined);
+        }
+        let work = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
+        work.or_else(|| std::mem::take(&mut self.waiting.is_directory_check_due).then_some(Work::CheckDirectory))
     }
 
     /// Reacts to newly found damage, and to its repair.
@@ -292,6 +302,7 @@ impl Owner {
         if view.read_only {
             return None;
         }
+        self.waiting.is_directory_check_due = true;
         if self.waiting.damage.log {
             return Some(Work::DropDamagedLog);
         }

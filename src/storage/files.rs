@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind, IoSlice, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, AtFlags, CWD};
@@ -96,6 +97,24 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
         refused @ Err(Errno::ACCESS | Errno::ROFS) => refused.at(path),
         _ => Ok(()),
     }
+}
+
+/// Checks that the next start would find a file or a directory at its path. If `open` is given, the path must still lead to that
+/// file: writes to a deleted file succeed. Other errors are left to the next read or write.
+pub(super) fn check_in_place(path: &Path, open: Option<&File>) -> io::Result<()> {
+    let is_gone = match fs::metadata(path) {
+        Ok(found) => open.and_then(|file| file.metadata().ok()).is_some_and(|open| open.ino() != found.ino()),
+        Err(error) => {
+            matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::StaleNetworkFileHandle)
+        }
+    };
+    if !is_gone {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "{} was deleted, moved or replaced under the running node, so a restart may lose its data: run `causeway backup` first",
+        path.display()
+    )))
 }
 
 /// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open

@@ -50,7 +50,8 @@ refusals!(ReadyRefusals: NOT_READY);
 pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Problem> {
     let view = state.node.view();
     if view.read_only {
-        let detail = "a commit failed; this node still answers reads, and takes writes again after a restart";
+        let detail = "a commit failed, or the data directory is gone: the log has the cause. This node still answers reads, \
+                      and takes writes again after a restart";
         return Err(Problem::new(Kind::ReadOnly, detail));
     }
     if view.out_of_incarnations {

@@ -252,6 +252,19 @@ impl DiskStorage {
         Ok(installed)
     }
 
+    /// Checks that no other program has taken away a part of the directory that the next start needs. After an error, all
+    /// commits fail. A commit checks only the file that it has written.
+    pub fn check_in_place(&self) -> Result<(), StorageError> {
+        let mut commits = self.lock_commits()?;
+        let checks = [
+            self.generations.directory.check_in_place(),
+            commits.keys.generation.check_in_place(),
+            commits.appender.check_in_place(),
+        ];
+        commits.failed = checks.iter().any(Result::is_err);
+        checks.into_iter().collect::<Result<(), _>>().map_err(StorageError::File)
+    }
+
     pub fn versions(&self) -> StoredVersions {
         self.generations.directory.versions()
     }

@@ -8,6 +8,7 @@
 mod bound;
 mod calls;
 mod damage;
+mod deleted;
 mod disk;
 mod file_systems;
 mod full;

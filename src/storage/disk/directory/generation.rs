@@ -101,6 +101,10 @@ impl Generation {
         self.engine.as_ref().expect("it is there until this is dropped")
     }
 
+    pub(crate) fn check_in_place(&self) -> io::Result<()> {
+        files::check_in_place(&self.path, None)
+    }
+
     /// Sets whether the log names it.
     pub(crate) fn stays(&self, stays: bool) {
         self.stays.store(stays, Ordering::SeqCst);

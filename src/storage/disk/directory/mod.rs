@@ -57,7 +57,7 @@ pub(crate) struct LockedDirectory {
     identity: Mutex<StoredIdentity>,
     has_hard_links: OnceLock<bool>,
     /// Holds the lock while it is open.
-    _lock: File,
+    lock: File,
 }
 
 /// Locks the directory for this process, if it belongs to `identity`. An unused directory gets that identity.
@@ -80,7 +80,7 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         path: path.to_owned(),
         identity: Mutex::new(stored),
         has_hard_links: OnceLock::new(),
-        _lock: lock,
+        lock,
     })
 }
 
@@ -158,6 +158,11 @@ impl LockedDirectory {
 
     pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
         self.update(|identity| identity.peer_versions = peers)
+    }
+
+    pub(super) fn check_in_place(&self) -> io::Result<()> {
+        files::check_in_place(&self.path.join(IDENTITY), None)?;
+        files::check_in_place(&self.path.join(LOCK), Some(&self.lock))
     }
 
     pub(super) fn is_new(&self) -> bool {

@@ -1,0 +1,70 @@
+//! Another program takes the data directory, or a part of it, away from a running node.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::operations::commands::ask;
+use crate::redis::RedisNode;
+use crate::support::api::send;
+use crate::support::free_ports;
+use crate::support::process::{Launch, Process};
+use crate::support::until;
+
+const CAUSE: &str = "was deleted, moved or replaced under the running node";
+
+/// Starts a node with one key.
+async fn start(directory: &Path) -> (Launch, Process) {
+    let [port] = free_ports();
+    let launch = Launch::by_arguments(directory, 0, port, &[port]);
+    let node = launch.start_ready().await;
+    node.api.set("kept", "value").await;
+    (launch, node)
+}
+
+fn run_in(directory: &Path, script: &str) {
+    assert!(Command::new("sh").args(["-ec", script]).current_dir(directory).status().unwrap().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_is_acknowledged_without_the_directory() {
+    for script in ["rm -r 0", "mv 0 old", "cp -a 0 copy; rm -r 0; mv copy 0", "rm 0/store/log/*"] {
+        let directory = TempDir::new().unwrap();
+        let (launch, node) = start(directory.path()).await;
+        run_in(launch.data_dir(0).parent().unwrap(), script);
+        let answer = send(node.api.patch("?acks=all", &json!({"lost": "value"}))).await.unwrap();
+        assert!(answer.status >= 500, "{script}: {}", answer.body);
+        assert_eq!(node.api.get("/readyz").await.json()["type"], "/problems/read-only", "{script}");
+        assert_eq!(node.api.status().await["state"], "read-only", "{script}");
+        assert!(node.log().contains(CAUSE), "{script}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_node_notices_each_missing_part() {
+    let notices = async |part: &str| {
+        let directory = TempDir::new().unwrap();
+        let (launch, node) = start(directory.path()).await;
+        run_in(&launch.data_dir(0), &format!("rm -r {part}"));
+        until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
+        assert!(node.log().lines().any(|line| line.contains(part) && line.contains(CAUSE)), "{part}");
+    };
+    futures_util::future::join_all(["identity", "lock", "store/keys", "store/log"].map(notices)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_its_directory_gives_a_backup() {
+    let directory = TempDir::new().unwrap();
+    let (launch, node) = start(directory.path()).await;
+    let large = "v".repeat(100_000);
+    node.api.set("large", &large).await;
+    fs::remove_dir_all(launch.data_dir(0)).unwrap();
+    until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
+    let backup = directory.path().join("backup");
+    ask(launch.port, &["backup", backup.to_str().unwrap()]).printed();
+    let restored = RedisNode::restored_from(&backup).await;
+    restored.client().expect("GET kept; GET large", json!(["value", large]));
+}
