@@ -1,5 +1,6 @@
 //! Causeway: a replicated key-value store that never refuses a write. ARCHITECTURE.md describes its modules.
 
+pub mod background;
 pub mod backup;
 pub mod budget;
 pub mod cli;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use causeway::background::{self, watched};
 use causeway::cli;
 use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
 use causeway::http::{self, HttpOptions};
@@ -154,9 +155,9 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone(), metrics_options(&config));
-    tokio::spawn(metrics::clock::watch(metrics, running.handle.clone()));
-    tokio::spawn(running.handle.clone().keep_removing_expired());
-    tokio::spawn(running.handle.clone().keep_sweeping());
+    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
+    tokio::spawn(watched("the removal of expired values", running.handle.clone().keep_removing_expired()));
+    tokio::spawn(watched("the sweep of removed elements", running.handle.clone().keep_sweeping()));
     let listeners = bind(&config).await?;
     let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
     let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
@@ -203,7 +204,8 @@ fn start_role_thread() -> Result<ExpressThread, StartError> {
     Ok(ExpressThread { mark: replication::ROLE_MARK, workers: workers.into() })
 }
 
-/// Waits for a signal, then stops the node. Returns whether all work in progress was finished.
+/// Waits for a signal or the failure of a background task, then stops the node. Returns whether it was a signal, and all work
+/// in progress was finished.
 async fn run_until_signal(
     mut signals: Signals,
     mut running: RunningNode,
@@ -212,20 +214,26 @@ async fn run_until_signal(
     telemetry: Telemetry,
 ) -> bool {
     let name = tokio::select! {
+        biased;
         name = signals.next() => name,
         _ = &mut running.ended => {
             error!("the node's own thread has ended: a bug; the process ends with it");
             return false;
         }
+        failure = background::failure("") => {
+            error!("{failure}: a bug; the node stops, so that a restart can take its work up again");
+            finish(running, servers, stop, telemetry).await;
+            return false;
+        }
     };
     info!("{name}: stopping; a second signal ends this process at once");
     tokio::select! {
-            finished = finish(running, servers, stop, telemetry) => finished,
-            name = signals.next() => {
-                warn!("{name}: ended before everything under way was finished");
-    false
-            }
+        finished = finish(running, servers, stop, telemetry) => finished,
+        name = signals.next() => {
+            warn!("{name}: ended before everything under way was finished");
+            false
         }
+    }
 }
 
 fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway::background::watched;
 use causeway::budget::Budget;
 use causeway::config::{Config, PeerListen};
 use causeway::console;
@@ -128,7 +129,7 @@ pub(super) fn serve(
                 express: express.take(),
                 ..options("peers", tls.peers(), http_connections)
             };
-            servers.push(tokio::spawn(listen::serve(listener, peers, options, shutdown())));
+            servers.push(tokio::spawn(watched("the port for peers", listen::serve(listener, peers, options, shutdown()))));
         }
     }
     if let Some((listener, redis)) = redis {
@@ -137,22 +138,23 @@ pub(super) fn serve(
             let options = options("sentinel", tls.clients(), connections);
             let sentinel = RedisOptions { port: address.port(), only_sentinel: true, ..redis.clone() };
             let server = RedisServer::new(node.clone(), sentinel, &options);
-            tokio::spawn(server.clone().keep_announcing());
-            servers.push(tokio::spawn(listen::serve_protocol(listener, server, options, shutdown())));
+            tokio::spawn(watched("the announcer of the Sentinel port", server.clone().keep_announcing()));
+            let serving = listen::serve_protocol(listener, server, options, shutdown());
+            servers.push(tokio::spawn(watched("the Sentinel port", serving)));
         }
         let options = options("redis", tls.clients(), connections);
         node.set_event_flags(config.event_flags, |_| true);
-        tokio::spawn(node.clone().keep_announcing_expired());
+        tokio::spawn(watched("the announcer of expired keys", node.clone().keep_announcing_expired()));
         let server = RedisServer::new(node.clone(), redis, &options);
-        tokio::spawn(server.clone().keep_announcing());
+        tokio::spawn(watched("the announcer of the Redis port", server.clone().keep_announcing()));
         // Connections wait for the count, so that their first `INFO` has it.
         let serving = listen::serve_protocol(listener, server, options, shutdown());
-        servers.push(tokio::spawn(node.clone().start_counting_keys().then(|()| serving)));
+        servers.push(tokio::spawn(watched("the Redis port", node.clone().start_counting_keys().then(|()| serving))));
     }
     let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
-    servers.push(tokio::spawn(listen::serve(listeners.clients, clients, options, shutdown())));
+    servers.push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
     // This task ends with the runtime.
-    tokio::spawn(watches::watch(limits, node.clone()));
+    tokio::spawn(watched("the check of the limits", watches::watch(limits, node.clone())));
     servers
 }
 

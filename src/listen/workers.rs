@@ -11,6 +11,8 @@ use std::thread;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
+use crate::background::PanicGuard;
+
 /// How many I/O events a thread takes from the kernel at a time. If there are more connections than it can keep up
 /// with, a thread that takes all events looks at every connection before it gives the first answer. With this limit,
 /// new events wait behind answers, not before them.
@@ -62,7 +64,9 @@ impl Worker {
             .build()?;
         let handle = runtime.handle().clone();
         let (alive, ended) = oneshot::channel::<()>();
+        let guard = PanicGuard::new(format!("the thread {name}"));
         thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let _guard = guard;
             // `block_on` polls this future before any spawned task.
             runtime.block_on(async {
                 tokio::select! {

@@ -7,6 +7,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::NodeHandle;
+use crate::background::watched;
 use crate::causality::WallMs;
 use crate::storage::{CountedKeys, StorageError};
 use crate::types::KeyCounts;
@@ -41,7 +42,7 @@ impl NodeHandle {
     /// Starts a task that keeps the counts ready. Returns after the first count, or after a second.
     pub async fn start_counting_keys(self) {
         let (counted, first_count) = oneshot::channel::<()>();
-        tokio::spawn(async move {
+        tokio::spawn(watched("the count of keys", async move {
             let mut counted = Some(counted);
             loop {
                 let began = Instant::now();
@@ -52,7 +53,7 @@ impl NodeHandle {
                 drop(counted.take());
                 sleep(CHECK_INTERVAL.max(REST_FACTOR * began.elapsed())).await;
             }
-        });
+        }));
         // The task only ever closes the channel.
         let _ = timeout(MAX_START_DELAY, first_count).await;
     }

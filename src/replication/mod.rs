@@ -41,6 +41,7 @@ use tokio::task::JoinSet;
 pub use crate::security::guard::{GuardMetrics, HELLO_CALL};
 pub use receiver::{EndpointOptions, router};
 
+use crate::background::watched;
 use crate::node::{NodeHandle, Observer, PendingReport};
 use crate::replica::{LinkId, SendOrder};
 use crate::security::auth::SharedKeyring;
@@ -133,23 +134,26 @@ pub fn spawn(
     let connector = Connector::new(options.connect_timeout, options.tls.clone());
     let calls = || PeerCalls::new(options.keys.clone(), handle.members().own);
     let mut senders = JoinSet::new();
-    senders.spawn(reports::refresh_regularly(handle.clone()));
+    senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
     for (url, report_requests) in urls.iter().zip(report_requests) {
-        senders.spawn(reports::ask(url.clone(), report_requests, calls(), connector.clone()));
+        let asking = reports::ask(url.clone(), report_requests, calls(), connector.clone());
+        senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
     for (url, errands) in urls.iter().zip(handle.errands()).filter(|_| handle.ordered_settings().is_some()) {
         let transport = Transport::new(url, &options, calls(), connector.clone());
-        senders.spawn(forwarding::keep_sending(errands, transport, handle.clone()));
+        let sending = forwarding::keep_sending(errands, transport, handle.clone());
+        senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
         let transport = |connector| Transport::new(&url, &options, calls(), connector);
         if handle.role_report().takes_part() {
             let asking = roles::keep_asking(LinkId(index), transport(connector.marking(ROLE_MARK)), handle.clone());
+            let asking = watched(format!("the task for role reports of {url}"), asking);
             senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));
         }
         let transport = transport(connector.clone());
         let sender = Sender::new(LinkId(index), url.clone(), transport, handle.clone(), observer.clone(), &options);
-        senders.spawn(sender.run(orders));
+        senders.spawn(watched(format!("the sender to {url}"), sender.run(orders)));
     }
     senders
 }

@@ -21,6 +21,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::background::watched;
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
 pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 pub use text::pem as clean_pem;
@@ -149,7 +150,7 @@ pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registr
     log_keys("this cluster has secrets", &keyring);
     let keys = SharedKeyring::new(keyring);
     let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, invalid_gauge);
-    (keys, JoinSet::from_iter([watch.run()]))
+    (keys, JoinSet::from_iter([watched("the reload of secrets", watch.run())]))
 }
 
 /// Returns which clients a node admits. The tokens change with their file, as in [`start`].
@@ -164,7 +165,7 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (Cl
         log_tokens("the tokens of clients were reloaded", tokens);
         active.replace(tokens.clone());
     });
-    (clients, JoinSet::from_iter([watch.run()]))
+    (clients, JoinSet::from_iter([watched("the reload of tokens", watch.run())]))
 }
 
 fn invalid_gauge(name: &str, what: &str, registry: &Registry) -> IntGauge {

@@ -14,6 +14,7 @@ use super::exporter::ExportHealth;
 use super::observer::SpanQueue;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{LEFT_OUT, Spans, time};
+use crate::background::PanicGuard;
 use crate::causality::{NodeId, WallMs};
 use crate::node::PushAttempt;
 use crate::replica::{LinkId, OpRange};
@@ -78,6 +79,7 @@ struct WorkerState {
 
 impl WorkerState {
     fn run(mut self, inbox: &Receiver<SpanEvent>) {
+        let _guard = PanicGuard::new("the thread for spans");
         for event in inbox {
             match event {
                 SpanEvent::Applied { op, from, received, is_late, at } => {

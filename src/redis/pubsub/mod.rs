@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 use self::dispatcher::{Dispatcher, Job};
 pub(super) use self::registry::{Registry, Topic};
 pub(super) use self::subscriber::Subscriber;
+use crate::background::PanicGuard;
 use crate::budget::{Budget, Waitlist};
 use crate::node::MessageSink;
 use crate::types::Message;
@@ -63,7 +64,10 @@ impl Broker {
         let ((jobs, taken), shared) = (mpsc::channel(), Arc::<BrokerState>::default());
         let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
         // The thread ends when the broker is dropped.
-        let thread = thread::Builder::new().name("publish".to_owned()).spawn(move || dispatcher.run(&taken));
+        let thread = thread::Builder::new().name("publish".to_owned()).spawn(move || {
+ let _guard = PanicGuard::new("the thread for messages");
+ dispatcher.run(&taken);
+});
         thread.expect("a starting node can create threads");
         Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), writers: Waitlist::default() })
     }

@@ -5,6 +5,7 @@ use std::thread;
 
 use tokio::sync::oneshot;
 
+use crate::background::PanicGuard;
 use crate::node::TRANSACTION_STACK_BYTES;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -25,7 +26,11 @@ impl ScriptThread {
 fn start() -> mpsc::Sender<Job> {
     let (sender, jobs) = mpsc::channel::<Job>();
     let builder = thread::Builder::new().name("scripts".to_owned()).stack_size(TRANSACTION_STACK_BYTES);
-    if let Err(error) = builder.spawn(|| jobs.into_iter().for_each(|job| job())) {
+    let run = || {
+        let _guard = PanicGuard::new("the thread for scripts");
+        jobs.into_iter().for_each(|job| job());
+    };
+    if let Err(error) = builder.spawn(run) {
         tracing::error!(%error, "can't start the thread for scripts");
     }
     sender

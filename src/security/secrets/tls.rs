@@ -8,6 +8,7 @@ use prometheus::Registry;
 use tokio::task::JoinSet;
 
 use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
+use crate::background::watched;
 use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
@@ -84,7 +85,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
         // Log this last: when the line appears, the new files are in force.
         log_material("the files for TLS were reloaded", material);
     });
-    (tls, JoinSet::from_iter([watch.run()]))
+    (tls, JoinSet::from_iter([watched("the reload of certificates", watch.run())]))
 }
 
 fn expiry(material: &TlsMaterial) -> i64 {

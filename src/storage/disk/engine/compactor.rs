@@ -22,6 +22,7 @@ use super::read_versions::ReadVersions;
 use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::write_buffer::WriteBuffer;
+use crate::background::PanicGuard;
 use crate::storage::StorageError;
 use crate::storage::damage::DamageTracker;
 use crate::storage::disk::directory;
@@ -125,7 +126,11 @@ impl Compactor {
             [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::compact)]
         {
             let shared = shared.clone();
-            compactor.threads.push(thread::Builder::new().name(name.to_owned()).spawn(move || work(&shared))?);
+            let run = move || {
+                let _guard = PanicGuard::new(format!("the thread {name} of the storage engine"));
+                work(&shared);
+            };
+            compactor.threads.push(thread::Builder::new().name(name.to_owned()).spawn(run)?);
         }
         Ok(compactor)
     }

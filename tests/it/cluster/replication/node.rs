@@ -86,7 +86,7 @@ impl Setup {
         let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
         let runtime = Background(Some(runtime_with(Dispatch::new(subscriber))));
         let tries =
-            Arc::new(Tries { inner: telemetry.observer(), failed: Mutex::default(), panics: AtomicBool::default() });
+            Arc::new(Tries { inner: telemetry.observer(), failed: Mutex::default(), panics_before_push: AtomicBool::default(), panics_after_push: AtomicBool::default() });
         let (storage, recovered) = self.open().await;
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, tries.clone());
@@ -204,12 +204,18 @@ pub(super) async fn set_traced(api: &Api, key: &str, value: &str, trace_id: &str
 pub(super) struct Tries {
     inner: Arc<dyn Observer>,
     failed: Mutex<Vec<&'static str>>,
-    panics: AtomicBool,
+    panics_before_push: AtomicBool,
+    panics_after_push: AtomicBool,
 }
 
 impl Tries {
     pub(super) fn panic_at_next_push(&self) {
-        self.panics.store(true, Ordering::SeqCst);
+        self.panics_before_push.store(true, Ordering::SeqCst);
+    }
+
+    /// The sender does not catch this panic.
+    pub(super) fn panic_after_next_push(&self) {
+        self.panics_after_push.store(true, Ordering::SeqCst);
     }
 
     pub(super) fn failed(&self) -> Vec<&'static str> {
@@ -235,11 +241,12 @@ impl Observer for Tries {
     }
 
     fn trying(&self, peer: Option<NodeId>, address: &str, ops: &[OpRange]) -> Span {
-        assert!(!self.panics.swap(false, Ordering::SeqCst), "the test asked for this panic");
+        assert!(!self.panics_before_push.swap(false, Ordering::SeqCst), "the test asked for this panic");
         self.inner.trying(peer, address, ops)
     }
 
     fn tried(&self, attempt: &PushAttempt) {
+        assert!(!self.panics_after_push.swap(false, Ordering::SeqCst), "the test asked for this panic");
         self.failed.lock().unwrap().extend(attempt.error.as_ref().map(|(error_type, _)| error_type));
         self.inner.tried(attempt);
     }

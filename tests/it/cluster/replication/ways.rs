@@ -95,6 +95,16 @@ async fn panic_while_a_push_is_built_fails_only_that_push() {
     nodes[1].api.until_reads("key", "value").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn panic_of_a_sender_is_reported() {
+    let plan = Plan::of(2, true).await;
+    let nodes = plan.start().await;
+    nodes[0].tries.panic_after_next_push();
+    nodes[0].api.set("key", "value").await;
+    let report = format!("the sender to http://127.0.0.1:{} has panicked", plan.way(0, 1).port);
+    tokio::time::timeout(crate::support::PATIENCE, causeway::background::failure(&report)).await.unwrap();
+}
+
 /// Swaps the targets of node0's links, like the addresses of containers that are reconnected in another order.
 fn swap(plan: &Plan, first: &Node, second: &Node) {
     plan.way(0, 1).lead_to(first.port);
