@@ -356,8 +356,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
-              summary: "The certificate of a expires in 6d 0h 0m 0s"
-              description: "Then clients and nodes that check it don't connect to it any more."
+              summary: "A certificate of a expires in 6d 0h 0m 0s"
+              description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
               runbook: docs/operating/alerts.md#causewaycertificateexpires
       - {alertname: CausewayFileBad, eval_time: 10m}
       - alertname: CausewayFileBad

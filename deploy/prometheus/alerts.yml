@@ -144,8 +144,8 @@ groups:
         expr: (causeway_tls_certificate_expires_timestamp_seconds > 0) - time() < 7 * 24 * 3600
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
-          description: "Then clients and nodes that check it don't connect to it any more."
+          summary: "A certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
+          description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
           runbook: docs/operating/alerts.md#causewaycertificateexpires
 
       - alert: CausewayFileBad

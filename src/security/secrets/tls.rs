@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use prometheus::Registry;
+use prometheus::{IntGauge, IntGaugeVec, Registry, register_int_gauge_vec_with_registry};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use super::{FileWatch, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
+use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
 use crate::background::watched;
 use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
@@ -63,40 +64,78 @@ fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
 /// with the files until the returned set is dropped.
 pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> (ActiveTls, JoinSet<()>) {
     let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
-    let expires = gauge(
-        "causeway_tls_certificate_expires_timestamp_seconds",
-        "When the current certificate expires, as Unix time; 0 without one.",
-        registry,
-    );
+    let expiry = ExpiryMetrics::register(registry);
     let tls = ActiveTls::new(material.clone());
     let identity = files.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
     let paths: Vec<PathBuf> = identity.chain(&files.authorities).cloned().collect();
     if paths.is_empty() {
         return (tls, JoinSet::new());
     }
+    let started = unix_time();
     log_material("this node speaks TLS", &material);
-    expires.set(expiry(&material));
+    expiry.set(&material);
     // Only one error is logged at a time: the next one follows when that is corrected.
     let read = move || read_tls(&files).map(Arc::new).map_err(|mut invalid| invalid.swap_remove(0));
     let active = tls.clone();
     let watch = FileWatch::new(paths, material, invalid_gauge, read, move |material| {
         active.replace(material.clone());
-        expires.set(expiry(material));
+        expiry.set(material);
         // Log this last: when the line appears, the new files are in force.
         log_material("the files for TLS were reloaded", material);
     });
-    (tls, JoinSet::from_iter([watched("the reload of certificates", watch.run())]))
+    let mut tasks = JoinSet::new();
+    tasks.spawn(watched("the reload of certificates", watch.run()));
+    tasks.spawn(watched("the check of certificates' dates", keep_checking_dates(tls.clone(), started)));
+    (tls, tasks)
 }
 
-fn expiry(material: &TlsMaterial) -> i64 {
-    material.validity().map_or(0, |validity| validity.not_after)
+struct ExpiryMetrics {
+    time: IntGauge,
+    name: IntGaugeVec,
+}
+
+impl ExpiryMetrics {
+    fn register(registry: &Registry) -> Self {
+        let time = gauge(
+            "causeway_tls_certificate_expires_timestamp_seconds",
+            "When the first certificate of the node's chain and trusted authorities expires, as Unix time; 0 without one.",
+            registry,
+        );
+        let help = "1 for the certificate that expires first.";
+        let name = register_int_gauge_vec_with_registry!("causeway_tls_first_to_expire", help, &["certificate"], registry);
+        let metrics = Self { time, name: name.expect("this is valid, and each node has a registry of its own") };
+        metrics.set(&TlsMaterial::default());
+        metrics
+    }
+
+    fn set(&self, material: &TlsMaterial) {
+        let first = material.first_to_expire();
+        self.name.reset();
+        self.name.with_label_values(&[first.as_ref().map_or("none", |first| &first.name)]).set(1);
+        self.time.set(first.map_or(0, |first| first.validity.not_after));
+    }
 }
 
 /// Logs what is in force, and what will not work.
 fn log_material(what: &str, material: &TlsMaterial) {
-    let expires = expiry(material);
+    let (expires, first_to_expire) = material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
     let (shows, trusts) = (material.identity.is_some(), material.authorities.is_some());
-    tracing::info!(shows, trusts, expires, "{what}");
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
-    material.warnings(now).iter().for_each(|warning| tracing::warn!("{warning}"));
+    tracing::info!(shows, trusts, expires, first_to_expire, "{what}");
+    material.warnings(unix_time()).iter().for_each(|warning| tracing::warn!("{warning}"));
+}
+
+/// Logs the warnings that time alone brings about, after the time `checked`.
+async fn keep_checking_dates(tls: ActiveTls, mut checked: i64) {
+    loop {
+        sleep(INTERVAL).await;
+        let (material, now) = (tls.material(), unix_time());
+        let known = material.date_warnings(std::mem::replace(&mut checked, now));
+        for warning in material.date_warnings(now).iter().filter(|warning| !known.contains(warning)) {
+            tracing::warn!("{warning}");
+        }
+    }
+}
+
+fn unix_time() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64)
 }

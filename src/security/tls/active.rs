@@ -50,6 +50,10 @@ impl ActiveTls {
         self.0.send_replace(ActiveConfigs::new(material));
     }
 
+    pub fn material(&self) -> Arc<TlsMaterial> {
+        self.0.borrow().material.clone()
+    }
+
     /// Returns the acceptor for a port that clients use; `None` if the port does not speak TLS. A node that has a
     /// certificate never loses it, since the configured paths don't change while it runs.
     pub fn clients(&self) -> Option<Acceptor> {

@@ -11,6 +11,7 @@
 mod active;
 mod configs;
 mod errors;
+mod expiry;
 #[cfg(test)]
 mod tests;
 mod validity;
@@ -24,6 +25,7 @@ use rustls::{CertificateError, Error, InconsistentKeys};
 pub use active::{Acceptor, ActiveTls};
 pub use configs::{ServerTrust, calls};
 pub use errors::explain;
+pub use expiry::DatedCertificate;
 pub use validity::{Validity, validity};
 
 /// The setting with the authorities that a node trusts.
@@ -178,20 +180,11 @@ pub struct TlsMaterial {
     pub authorities: Option<TrustedAuthorities>,
 }
 
-/// A node warns this long before its certificate expires.
-const EXPIRY_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
-
 impl TlsMaterial {
-    /// The validity of the node's certificate; `None` if there is none, or if its dates can't be read.
-    pub fn validity(&self) -> Option<Validity> {
-        validity(self.identity.as_ref()?.leaf())
-    }
-
     /// Describes what will not work, or not for long, although the files are valid. `now` is in seconds since 1970.
     pub fn warnings(&self, now: i64) -> Vec<String> {
-        let Some(identity) = &self.identity else { return Vec::new() };
-        let mut warnings = Vec::from_iter(self.validity().and_then(|validity| validity.warning(now)));
-        if let Some(authorities) = &self.authorities
+        let mut warnings = self.date_warnings(now);
+        if let (Some(identity), Some(authorities)) = (&self.identity, &self.authorities)
             && let Err(Error::InvalidCertificate(why)) = configs::check_as_peer(identity, authorities, now)
             && !is_validity_error(&why)
         {
@@ -205,34 +198,13 @@ impl TlsMaterial {
     }
 }
 
-impl Validity {
-    fn warning(self, now: i64) -> Option<String> {
-        if now > self.not_after {
-            Some(format!(
-                "this node's certificate has EXPIRED, at {}: clients and peers that verify it can't connect until \
-                 you renew it",
-                shown_time(self.not_after)
-            ))
-        } else if now < self.not_before {
-            Some(format!(
-                "this node's certificate is not valid before {}, or this clock is wrong",
-                shown_time(self.not_before)
-            ))
-        } else if self.not_after - now < EXPIRY_WARNING_SECONDS {
-            Some(format!("this node's certificate expires at {}: renew it", shown_time(self.not_after)))
-        } else {
-            None
-        }
-    }
-}
-
 /// Formats seconds since 1970.
 fn shown_time(at: i64) -> String {
     let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(at.max(0).unsigned_abs()));
     at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
-/// [`Validity::warning`] reports these already.
+/// [`TlsMaterial::date_warnings`] reports these already.
 fn is_validity_error(why: &CertificateError) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })

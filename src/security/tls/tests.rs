@@ -38,10 +38,10 @@ fn certificate_validity_is_parsed() {
             },
             "",
         );
-        assert_eq!(material.validity(), Some(Validity { not_before: Y2020, not_after: expected }));
+        assert_eq!(material.first_to_expire().map(|first| first.validity), Some(Validity { not_before: Y2020, not_after: expected }));
     }
     let leap = material(|params| params.not_after = date_time_ymd(2024, 2, 29), "");
-    assert_eq!(leap.validity().unwrap().not_after, 1_709_164_800);
+    assert_eq!(leap.first_to_expire().unwrap().validity.not_after, 1_709_164_800);
 }
 
 /// Cut or altered bytes never cause a panic.
@@ -57,7 +57,8 @@ fn malformed_certificate_has_no_validity() {
             let mut altered = whole.clone();
             altered[at] = byte;
             // Some of these still have a validity.
-            let _ = validity(&CertificateDer::from(altered));
+            let altered = CertificateDer::from(altered);
+            let _ = (validity(&altered), validity::common_name(&altered));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the validity of a certificate from its DER, since rustls checks it but does not return it.
+//! Reads the validity and the name of a certificate from its DER, since rustls does not return them.
 
 use rustls::pki_types::CertificateDer;
 
@@ -10,12 +10,35 @@ pub struct Validity {
 }
 
 const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
+const OBJECT_IDENTIFIER: u8 = 0x06;
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
+/// The object identifier 2.5.4.3.
+const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
 /// Reads the validity of a certificate (RFC 5280, 4.1). Returns `None` if the bytes are not a certificate.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
+    let mut validity = fields_after_issuer(certificate)?.expect(SEQUENCE)?;
+    Some(Validity { not_before: validity.time()?, not_after: validity.time()? })
+}
+
+/// Reads the common name of a certificate's subject, if it has one.
+pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let mut fields = fields_after_issuer(certificate)?;
+    let _validity = fields.next()?;
+    let mut subject = fields.expect(SEQUENCE)?;
+    loop {
+        let mut attribute = subject.expect(SET)?.expect(SEQUENCE)?;
+        if attribute.expect(OBJECT_IDENTIFIER)?.0 == COMMON_NAME {
+            let (_, DerReader(name)) = attribute.next()?;
+            return Some(String::from_utf8_lossy(name).replace(char::is_control, ""));
+        }
+    }
+}
+
+fn fields_after_issuer<'a>(certificate: &'a CertificateDer<'_>) -> Option<DerReader<'a>> {
     let mut certificate = DerReader(certificate.as_ref()).expect(SEQUENCE)?;
     let mut signed = certificate.expect(SEQUENCE)?;
     if signed.0.first() == Some(&VERSION) {
@@ -25,8 +48,7 @@ pub fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     for _ in 0..3 {
         signed.next()?;
     }
-    let mut validity = signed.expect(SEQUENCE)?;
-    Some(Validity { not_before: validity.time()?, not_after: validity.time()? })
+    Some(signed)
 }
 
 /// A sequence of values, each with its tag and length.

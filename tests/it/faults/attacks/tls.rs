@@ -4,6 +4,7 @@
 mod exchange;
 
 use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
 use std::process::Command;
 
 use reqwest::{Method, tls::Version};
@@ -174,6 +175,36 @@ async fn invalid_tls_files_are_ignored_and_reported() {
     assert_eq!(expires().await, 1_577_836_800.0, "kept connections go on");
     assert_eq!(node.log().matches("the node keeps the previous content").count(), 1);
     assert!(!node.log().contains("PRIVATE"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_expiry_of_chain_and_authorities_is_named() {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let world = Alone::start().await;
+    let (api, node) = (&world.node.api, &world.node);
+    let until_logged = async |text: &str| until(async || node.log().find(text), async || node.log()).await;
+    let expect_first = async |name: &str, lasts: Duration| {
+        until_logged(&format!("{name} expires at")).await;
+        let expires = api.metric("causeway_tls_certificate_expires_timestamp_seconds").await.unwrap();
+        let latest = UNIX_EPOCH.elapsed().unwrap() + lasts;
+        assert!(((latest - DAY / 2).as_secs_f64()..=latest.as_secs_f64()).contains(&expires), "{expires}");
+        let metrics = api.get("/metrics").await.body;
+        let named: Vec<_> = metrics.lines().filter(|line| line.starts_with("causeway_tls_first_to_expire")).collect();
+        assert_eq!(named, [format!("causeway_tls_first_to_expire{{certificate=\"{name}\"}} 1")]);
+    };
+
+    let issuer = world.authority.intermediate("sales", 2 * DAY);
+    let mut issued = issuer.issue();
+    issued.certificate += &issuer.pem();
+    world.files.show(&issued);
+    expect_first("the issuer 'sales' in this node's chain", 2 * DAY).await;
+
+    world.files.trust(&[&world.authority, &world.authority.intermediate("old", DAY)]);
+    expect_first("the authority 'old' in CAUSEWAY_TLS_CA_FILE", DAY).await;
+
+    // The node reads the file within two seconds, and must notice the expiry without another change.
+    world.files.trust(&[&world.authority, &world.authority.intermediate("brief", Duration::from_secs(4))]);
+    until_logged("the authority 'brief' in CAUSEWAY_TLS_CA_FILE has EXPIRED").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,73 @@
+//! The dates of all certificates that a node depends on: its own, the issuers in its chain, and the trusted authorities.
+
+use rustls::pki_types::CertificateDer;
+
+use super::validity::common_name;
+use super::{CA_SETTING, TlsMaterial, Validity, shown_time, validity};
+
+/// A node warns this long before a certificate expires.
+const WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatedCertificate {
+    /// Says which certificate it is, as the subject of a sentence.
+    pub name: String,
+    pub validity: Validity,
+    /// What to do about its expiry.
+    remedy: &'static str,
+}
+
+impl TlsMaterial {
+    /// Returns the certificate that expires first.
+    pub fn first_to_expire(&self) -> Option<DatedCertificate> {
+        self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
+    }
+
+    /// Describes each certificate that is not valid, or not for long. `now` is in seconds since 1970.
+    pub fn date_warnings(&self, now: i64) -> Vec<String> {
+        self.dated_certificates().filter_map(|certificate| certificate.warning(now)).collect()
+    }
+
+    /// Leaves out certificates whose dates can't be read.
+    fn dated_certificates(&self) -> impl Iterator<Item = DatedCertificate> {
+        let chain = self.identity.iter().flat_map(|identity| identity.chain.iter().zip(1..));
+        let chain = chain.map(|(certificate, number)| match number {
+            1 => dated(certificate, "this node's certificate".to_owned(), "renew it"),
+            _ => {
+                let name = format!("the issuer {} in this node's chain", label(certificate, number));
+                dated(certificate, name, "get a certificate with a newer chain")
+            }
+        });
+        let trusted = self.authorities.iter().flat_map(|authorities| authorities.certificates.iter().zip(1..));
+        let trusted = trusted.map(|(certificate, number)| {
+            let name = format!("the authority {} in {CA_SETTING}", label(certificate, number));
+            dated(certificate, name, "replace it, or remove it if no node needs it")
+        });
+        chain.chain(trusted).flatten()
+    }
+}
+
+fn dated(certificate: &CertificateDer<'_>, name: String, remedy: &'static str) -> Option<DatedCertificate> {
+    Some(DatedCertificate { name, validity: validity(certificate)?, remedy })
+}
+
+/// `number` is the certificate's place in its file.
+fn label(certificate: &CertificateDer<'_>, number: usize) -> String {
+    common_name(certificate).map_or_else(|| format!("number {number}"), |name| format!("'{name}'"))
+}
+
+impl DatedCertificate {
+    fn warning(&self, now: i64) -> Option<String> {
+        let Self { name, validity: Validity { not_before, not_after }, remedy } = self;
+        if now > *not_after {
+            let end = shown_time(*not_after);
+            Some(format!("{name} has EXPIRED, at {end}: clients and peers that verify it can't connect; {remedy}"))
+        } else if now < *not_before {
+            Some(format!("{name} is not valid before {}, or this clock is wrong", shown_time(*not_before)))
+        } else if not_after - now < WARNING_SECONDS {
+            Some(format!("{name} expires at {}: {remedy}", shown_time(*not_after)))
+        } else {
+            None
+        }
+    }
+}
