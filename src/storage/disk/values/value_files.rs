@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -23,6 +24,8 @@ use crate::types::Value;
 
 pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
+/// So many of the newest files stay open. A backup can read them even if another program has deleted them.
+const MAX_OPEN_FILES: usize = 64;
 
 /// The large values of a commit, by their op and key.
 pub(crate) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
@@ -47,6 +50,7 @@ struct ValueFileState {
     files: BTreeMap<u64, FileUsage>,
     /// The last file that this process tried to link, and whether that worked.
     last_link: Option<(u64, bool)>,
+    open: BTreeMap<u64, Arc<File>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -69,7 +73,25 @@ impl ValueFiles {
             let file = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             state.files.extend(file.map(|file| (file, FileUsage::default())));
         }
-        Ok(Self { directory, state: state.into() })
+        let newest: Vec<u64> = state.files.keys().rev().take(MAX_OPEN_FILES).copied().collect();
+        let files = Self { directory, state: state.into() };
+        newest.into_iter().for_each(|file| files.keep_open(file));
+        Ok(files)
+    }
+
+    /// If the file can't be opened, each read tries again and reports why.
+    fn keep_open(&self, file: u64) {
+        let Ok(handle) = File::open(self.path(file)) else { return };
+        let open = &mut self.lock().open;
+        open.insert(file, handle.into());
+        if open.len() > MAX_OPEN_FILES {
+            open.pop_first();
+        }
+    }
+
+    fn handle(&self, file: u64) -> io::Result<Arc<File>> {
+        let kept = self.lock().open.get(&file).cloned();
+        kept.map_or_else(|| File::open(self.path(file)).map(Arc::new), Ok)
     }
 
     /// Returns the counts to store with a checkpoint; `None` if there are no files.
@@ -98,6 +120,7 @@ impl ValueFiles {
         if let (Err(error), None | Some((_, true))) = (&outcome, last) {
             tracing::warn!("can't make a hard link to the op log, so large values are written twice: {error}");
         }
+        self.keep_open(file);
         let mut state = self.lock();
         state.files.entry(file).or_default();
         state.last_link = Some((file, outcome.is_ok()));
@@ -132,7 +155,7 @@ impl ValueFiles {
 
     pub(crate) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
         let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
-        let problem = match File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
+        let problem = match self.handle(pointer.file).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
             Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(Value::from_bytes(&bytes)),
             Ok(()) => "does not match its checksum",
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
@@ -170,7 +193,9 @@ impl ValueFiles {
 
     /// Forgets an unused file. If the caller does not remove it, the next start finds it again.
     pub(crate) fn forget(&self, file: u64) {
-        self.lock().files.remove(&file);
+        let mut state = self.lock();
+        state.files.remove(&file);
+        state.open.remove(&file);
     }
 
     pub(crate) fn path(&self, file: u64) -> PathBuf {
