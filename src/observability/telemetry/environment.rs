@@ -72,7 +72,8 @@ impl Variables<'_> {
         }
         let protocol = self.one_of("OTEL_EXPORTER_OTLP_PROTOCOL", &["grpc", "http/protobuf", "http/json"]);
         if let Some(protocol) = protocol.filter(|protocol| *protocol != "grpc") {
-            self.warnings.push(format!("there are no traces: OTLP over {protocol} is not built in, only over grpc"));
+            let remedy = "set OTEL_EXPORTER_OTLP_PROTOCOL=grpc, and name the collector's port for it, usually 4317";
+            self.warnings.push(format!("there are no traces: OTLP over {protocol} is not built in; {remedy}"));
             return None;
         }
         self.one_of("OTEL_EXPORTER_OTLP_COMPRESSION", &["none"]);

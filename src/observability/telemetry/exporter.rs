@@ -14,6 +14,10 @@ use prometheus::IntCounter;
 use super::spans::LEFT_OUT;
 use super::{TelemetryError, TraceOptions};
 
+/// A port for HTTP/1.1 gives errors that don't name this cause, such as "frame with invalid size" or "broken pipe".
+const REMEDY: &str = "OTEL_EXPORTER_OTLP_ENDPOINT must name a collector's port for OTLP over gRPC, usually 4317. A node \
+                      does not speak OTLP over HTTP, usually at 4318";
+
 /// Makes an exporter to a collector. It does not connect yet.
 pub(super) fn connect(traces: &TraceOptions) -> Result<opentelemetry_otlp::SpanExporter, TelemetryError> {
     let exporter = opentelemetry_otlp::SpanExporter::builder()
@@ -66,7 +70,7 @@ impl ExportHealth {
                 self.lost.fetch_add(spans, Ordering::Relaxed);
                 self.all_lost.inc_by(spans);
                 if !self.failing.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(%error, "traces don't get to the collector; nothing else is affected");
+                    tracing::warn!(%error, "traces don't get to the collector; nothing else is affected. {REMEDY}");
                 }
             }
         }

@@ -432,7 +432,8 @@ fn invalid_value_is_ignored_with_a_warning() {
 fn unsupported_transport_disables_traces() {
     let (options, warnings) = from(&[("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")]);
     assert!(options.is_none());
-    assert_eq!(warnings, ["there are no traces: OTLP over http/protobuf is not built in, only over grpc"]);
+    let refusal = "there are no traces: OTLP over http/protobuf is not built in; set OTEL_EXPORTER_OTLP_PROTOCOL=grpc";
+    assert!(matches!(&warnings[..], [warning] if warning.starts_with(refusal)), "{warnings:?}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::otlp::Collector;
 use crate::support::api::send;
 use crate::support::authority::{Authority, TlsFiles};
 use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports};
+use crate::support::{PATIENCE, free_ports, until};
 
 /// The only node of a cluster, with these additional variables.
 fn launch(directory: &TempDir, variables: &[(&str, &str)]) -> Launch {
@@ -80,4 +80,15 @@ async fn invalid_exporter_settings_disable_traces() {
         assert_eq!(line(&node, "CAUSEWAY_LOG: 'warning' is neither")["level"], "WARN");
         assert_eq!(line(&node, "opening the data")["level"], "INFO");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collector_without_grpc_gets_the_remedy() {
+    let directories = [(); 2].map(|()| TempDir::new().unwrap());
+    let http_only = launch(&directories[0], &[]).start_ready().await;
+    let endpoint = http_only.api.url("");
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let node = launch(&directories[1], &variables).start_ready().await;
+    until(async || node.log().find("traces don't get"), async || node.log()).await;
+    assert!(node.log().contains("OTLP over gRPC, usually 4317"), "{}", node.log());
 }
