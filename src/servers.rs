@@ -13,7 +13,7 @@ use causeway::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFil
 use causeway::node::NodeHandle;
 use causeway::observability::metrics::watches::{self, LimitWatch};
 use causeway::redis::scripts::ScriptLimits;
-use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway::redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replication::{self, EndpointOptions};
 use causeway::requests::RequestMetrics;
 use causeway::security::tls::ActiveTls;
@@ -129,7 +129,8 @@ pub(super) fn serve(
                 express: express.take(),
                 ..options("peers", tls.peers(), http_connections)
             };
-            servers.push(tokio::spawn(watched("the port for peers", listen::serve(listener, peers, options, shutdown()))));
+            servers
+                .push(tokio::spawn(watched("the port for peers", listen::serve(listener, peers, options, shutdown()))));
         }
     }
     if let Some((listener, redis)) = redis {
@@ -152,8 +153,8 @@ pub(super) fn serve(
         servers.push(tokio::spawn(watched("the Redis port", node.clone().start_counting_keys().then(|()| serving))));
     }
     let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
-    servers.push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
-    // This task ends with the runtime.
+    servers
+        .push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
     tokio::spawn(watched("the check of the limits", watches::watch(limits, node.clone())));
     servers
 }
@@ -241,6 +242,7 @@ fn redis_options(
         pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
         only_sentinel: false,
+        master_names: MasterNames::with_aliases(&config.sentinel_aliases.nearest, &config.sentinel_aliases.primary),
         clients: api.clients.clone(),
         sampler: api.sampler.clone(),
         metrics: RedisMetrics::register(registry, api.metrics.shared().clone()).into(),

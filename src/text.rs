@@ -41,6 +41,33 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText
     String::from_utf16(&units).map(Cow::Owned).map_err(|_| NotText::NotUtf16)
 }
 
+/// Describes the error of a TOML parser in one line. It leaves out the lines that the parser quotes, since the user may have
+/// named a secret file by mistake. If the wrong line has a character that only looks right, it names that.
+pub fn toml_fault(text: &str, error: &str) -> String {
+    let number = error.split_once(" at line ").and_then(|(_, rest)| rest.split_once(',')?.0.parse::<usize>().ok());
+    let line = number.and_then(|number| text.lines().nth(number.checked_sub(1)?)).unwrap_or_default();
+    let mut characters = line.trim_start_matches('\u{feff}').chars().take_while(|character| *character != '#');
+    if let Some((number, fault)) = number.zip(characters.find_map(look_alike)) {
+        return format!("line {number} has {fault}");
+    }
+    let is_excerpt = |line: &&str| line.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ').starts_with('|');
+    error.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join(": ")
+}
+
+/// Describes a character that web pages and word processors put in the place of one of ASCII, with the remedy.
+fn look_alike(character: char) -> Option<String> {
+    let (name, remedy) = match character {
+        '\u{a0}' | '\u{202f}' => ("a no-break space", "type an ordinary space in its place"),
+        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "type the line again"),
+        '\u{2018}'..='\u{201f}' => ("a typographic quote", "type \" in its place"),
+        _ if character.is_whitespace() && !character.is_ascii() => {
+            ("an unusual space", "type an ordinary space in its place")
+        }
+        _ => return None,
+    };
+    Some(format!("{name} (U+{:04X}): {remedy}", u32::from(character)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

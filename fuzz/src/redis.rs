@@ -11,7 +11,7 @@ use causeway::causality::NodeId;
 use causeway::listen::{Endpoints, ListenOptions, WireProtocol};
 use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
 use causeway::redis::scripts::ScriptLimits;
-use causeway::redis::{RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway::redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway::replica::{ReplicaOptions, Seed};
 use causeway::requests::RequestMetrics;
 use causeway::storage::{DiskStorage, StoreIdentity};
@@ -74,6 +74,7 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         pubsub_bytes: 1 << 20,
         port: 0,
         only_sentinel: false,
+        master_names: MasterNames::with_aliases(&[], &[]),
         clients,
         sampler: None,
         metrics,

@@ -124,9 +124,21 @@ pub(super) fn token() -> Result<Option<String>, CliError> {
         (None, Some(path)) if auth::token_in(&path.to_string_lossy()).is_some() => {
             Err(CliError::Usage("CAUSEWAY_TOKEN_FILE is a token, not a path: set CAUSEWAY_TOKEN instead".to_owned()))
         }
-        (None, Some(path)) => Ok(Some(bare_token(&fs::read(&path).map_err(CliError::file(Path::new(&path)))?))),
+        (None, Some(path)) => token_in_file(Path::new(&path)),
         (None, None) => Ok(None),
     }
+}
+
+/// An empty file is no error, because the node may need no token.
+fn token_in_file(path: &Path) -> Result<Option<String>, CliError> {
+    let token = bare_token(&fs::read(path).map_err(CliError::file(path))?);
+    Ok(Some(token).filter(|token| !token.trim_start_matches('\u{feff}').trim().is_empty()))
+}
+
+/// Says that the file for the token has none, if that is so.
+pub(super) fn empty_token_file() -> Option<String> {
+    let path = env::var_os("CAUSEWAY_TOKEN_FILE").filter(|path| !path.is_empty() && matches!(token(), Ok(None)))?;
+    Some(format!("{} (CAUSEWAY_TOKEN_FILE) is empty or no text: save your token in it", path.display()))
 }
 
 /// Returns a token without the quotes, the byte order mark or the line for the nodes that were saved with it.
@@ -156,7 +168,9 @@ pub(super) fn check_status(answer: &RawResponse, hint: Option<String>) -> Result
         false => format!("{}: {}", problem.title, problem.detail),
     };
     if problem.status == 401 {
-        why.push_str("; commands send the token in CAUSEWAY_TOKEN, or else in the file that CAUSEWAY_TOKEN_FILE names");
+        const SOURCES: &str =
+            "commands send the token in CAUSEWAY_TOKEN, or else in the file that CAUSEWAY_TOKEN_FILE names";
+        why = format!("{why}; {}", empty_token_file().as_deref().unwrap_or(SOURCES));
     }
     why.extend(hint.map(|hint| format!("; {hint}")));
     Err(CliError::Refused { url: answer.url.clone(), status: problem.status, why })

@@ -68,6 +68,7 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
     setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
+    setting("sentinel_names", None, "More names for Sentinel clients, such as mymaster=primary,cache=nearest"),
     setting("sentinel_listen", None, "Address and port for a Redis Sentinel without data commands [default: none]"),
     setting("sentinel_advertise", None, "HOST:PORT by which clients reach it [default: the Redis host, with its port]"),
     setting(
@@ -271,6 +272,16 @@ impl MergedValues {
         self.merged.contains_key(key).then(|| self.limit(key, range))
     }
 
+    /// Parses a switch that has a default.
+    pub(super) fn switch(&mut self, key: &str) -> Option<bool> {
+        const EXPECTED: &str = "1, true, yes or on; or 0, false, no or off";
+        match self.required(key, EXPECTED)?.kind.to_string().to_ascii_lowercase().as_str() {
+            "1" | "true" | "yes" | "on" => Some(true),
+            "0" | "false" | "no" | "off" => Some(false),
+            _ => self.invalid(key, EXPECTED),
+        }
+    }
+
     fn required(&mut self, key: &str, expected: &str) -> Option<&Value> {
         if !self.merged.contains_key(key) {
             self.problems.push(ConfigProblem::Missing { name: variable(key), expected: expected.to_owned() });
@@ -434,7 +445,7 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
         let text = text::decode(&bytes).map_err(|error| format!("it {error}"))?;
         File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml)
             .collect()
-            .map_err(|error| without_excerpt(&error.to_string()))
+            .map_err(|error| text::toml_fault(&text, &error.to_string()))
     });
     match values {
         Ok(values) => Some(known_settings(values, |key| format!("{key} (in {shown})"), problems)),
@@ -443,12 +454,6 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
             None
         }
     }
-}
-
-/// Parser errors quote the file. This removes the quoted lines, since the user may have named a secret file by mistake.
-fn without_excerpt(error: &str) -> String {
-    let is_excerpt = |line: &&str| line.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ').starts_with('|');
-    error.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join(": ")
 }
 
 fn argument_layer(arguments: &Arguments) -> Layer {

@@ -11,6 +11,7 @@ mod parse;
 mod peers;
 mod problem;
 mod protection;
+mod sentinel_names;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -25,6 +26,7 @@ use ipnet::IpNet;
 pub use layers::{Arguments, ConfigSources, SETTINGS, Setting};
 pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
+pub use sentinel_names::SentinelAliases;
 
 use crate::causality::NodeId;
 use crate::format::role::OrderedSettings;
@@ -58,6 +60,7 @@ pub struct Config {
     pub sentinel_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach it.
     pub sentinel_advertise: Option<(String, u16)>,
+    pub sentinel_aliases: SentinelAliases,
     /// The keyspace notifications at the start.
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
@@ -189,7 +192,7 @@ pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
 
 fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
-    let cluster = values.text("cluster", parse::cluster);
+    let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
     let (redis_listen, redis_advertise) = take_redis_addresses(values);
     let (sentinel_listen, sentinel_advertise) = take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
@@ -226,6 +229,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         ordered: ordered::take(values, redis_listen.is_some(), peers.as_deref()),
         sentinel_listen,
         sentinel_advertise,
+        sentinel_aliases: sentinel_names::take(values).unwrap_or_default(),
         event_flags: values
             .optional_text("redis_notify_keyspace_events", parse::event_flags)
             .flatten()

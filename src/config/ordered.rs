@@ -15,7 +15,7 @@ pub(super) fn take(
     has_port: bool,
     peers: Option<&[PeerAddress]>,
 ) -> Option<OrderedSettings> {
-    let needs_majority = values.limit(MAJORITY_KEY, 0..=1) == 1;
+    let needs_majority = values.switch(MAJORITY_KEY).unwrap_or_default();
     let databases = take_databases(values)?;
     if needs_majority && databases == 0 {
         return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED beside it");

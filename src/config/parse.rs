@@ -11,8 +11,8 @@ use super::PeerListen;
 use crate::observability::telemetry::LogFormat;
 use crate::types::EventFlags;
 
-/// The longest cluster name.
-const MAX_CLUSTER_BYTES: usize = 64;
+/// The longest name of a cluster, or for Sentinel clients.
+const MAX_NAME_BYTES: usize = 64;
 
 /// Parses digits without leading zeros: a user who writes `007` may not mean 7.
 pub(super) fn number<T: FromStr + ToString>(text: &str) -> Option<T> {
@@ -27,10 +27,10 @@ pub(super) fn size(text: &str) -> Option<u64> {
 
 type ParseResult<T> = Result<T, String>;
 
-pub(super) fn cluster(text: &str) -> ParseResult<String> {
-    let fits = (1..=MAX_CLUSTER_BYTES).contains(&text.len());
+pub(super) fn name(text: &str) -> ParseResult<String> {
+    let fits = (1..=MAX_NAME_BYTES).contains(&text.len());
     let plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    let expected = || format!("1 to {MAX_CLUSTER_BYTES} letters, digits, '.', '_' or '-'");
+    let expected = || format!("1 to {MAX_NAME_BYTES} letters, digits, '.', '_' or '-'");
     if fits && plain { Ok(text.to_owned()) } else { Err(expected()) }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn path(text: &str) -> ParseResult<PathBuf> {
 
 /// Returns whether the value is `newest`.
 pub(super) fn resolve(text: &str) -> ParseResult<bool> {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "arrival" => Ok(false),
         "newest" => Ok(true),
         _ => Err("arrival or newest".to_owned()),
@@ -103,7 +103,7 @@ pub(super) fn event_flags(text: &str) -> ParseResult<EventFlags> {
 }
 
 pub(super) fn log_format(text: &str) -> ParseResult<LogFormat> {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "pretty" => Ok(LogFormat::Pretty),
         "json" => Ok(LogFormat::Json),
         _ => Err("pretty or json".to_owned()),

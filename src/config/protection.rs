@@ -33,10 +33,10 @@ const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as
 /// Reads both files. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     // All settings are read before the first `?`, so that every problem is reported.
-    let insecure = values.number("insecure", 0..=1);
+    let insecure = values.switch("insecure");
     let secrets = read(values, "secret_file", SECRETS, secrets::read);
     let tokens = read(values, "tokens_file", TOKENS, secrets::read_tokens);
-    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? == 1 })
+    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? })
 }
 
 /// Reads a file if one is configured. Returns `None` after recording a problem.

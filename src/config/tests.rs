@@ -3,6 +3,7 @@
 mod protection;
 mod redis;
 mod sizes;
+mod spelling;
 mod tls;
 
 use std::ffi::OsString;

@@ -1,4 +1,5 @@
-//! Logs the commands that clients send and the node lacks. Many programs hide that error, or repeat their work after it.
+//! Logs the commands and the Sentinel names that clients ask for and the node lacks. Many programs hide that error, or repeat
+//! their work after it. Words that can't be names are ignored, because they may be data.
 
 use std::collections::BTreeSet;
 
@@ -8,27 +9,54 @@ const MAX_NAMES: usize = 100;
 /// No command of Redis or of its usual modules has a longer word. A token is longer.
 const MAX_WORD_BYTES: usize = 32;
 
-/// The names that were logged.
 #[derive(Default)]
-pub(super) struct MissingCommands(Mutex<BTreeSet<String>>);
+pub(super) struct MissingCommands(LoggedNames);
 
 impl MissingCommands {
-    /// Takes a command, or a command and its subcommand. Words that can't be names are ignored, because they may be data.
+    /// Takes a command, or a command and its subcommand.
     pub(super) fn note(&self, words: &[&[u8]]) {
-        let is_name = |word: &&[u8]| {
-            (1..=MAX_WORD_BYTES).contains(&word.len())
-                && word.iter().all(|letter| letter.is_ascii_alphabetic() || b"._-".contains(letter))
-        };
-        let mut logged = self.0.lock();
-        if logged.len() == MAX_NAMES || !words.iter().all(is_name) {
+        if !words.iter().all(|word| is_name(word, u8::is_ascii_alphabetic)) {
             return;
         }
         let command = String::from_utf8_lossy(&words.join(&b' ')).to_ascii_uppercase();
-        if logged.insert(command.clone()) {
+        self.0.log_once(&command, "missing commands", || {
             tracing::warn!(command, "a Redis client sent a command that this node lacks: see docs/redis/programs.md");
+        });
+    }
+}
+
+#[derive(Default)]
+pub(super) struct UnknownMasters(LoggedNames);
+
+impl UnknownMasters {
+    pub(super) fn note(&self, name: &[u8]) {
+        let is_shown = is_name(name, u8::is_ascii_alphanumeric);
+        let name = if is_shown { String::from_utf8_lossy(name) } else { "NAME".into() };
+        self.0.log_once(&name, "unknown Sentinel names", || {
+            tracing::warn!(
+                "a Sentinel client asked for a name that this node lacks: add {name}=primary to CAUSEWAY_SENTINEL_NAMES"
+            );
+        });
+    }
+}
+
+fn is_name(word: &[u8], is_letter: fn(&u8) -> bool) -> bool {
+    (1..=MAX_WORD_BYTES).contains(&word.len()) && word.iter().all(|byte| is_letter(byte) || b"._-".contains(byte))
+}
+
+#[derive(Default)]
+struct LoggedNames(Mutex<BTreeSet<String>>);
+
+impl LoggedNames {
+    /// Calls `log` if the name is new, for at most [`MAX_NAMES`] names.
+    fn log_once(&self, name: &str, plural: &str, log: impl FnOnce()) {
+        let mut logged = self.0.lock();
+        if logged.len() == MAX_NAMES || !logged.insert(name.to_owned()) {
+            return;
         }
+        log();
         if logged.len() == MAX_NAMES {
-            tracing::warn!("the log names no more than {MAX_NAMES} missing commands");
+            tracing::warn!("the log names no more than {MAX_NAMES} {plural}");
         }
     }
 }

@@ -61,7 +61,7 @@ use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
 use self::memory::{ALLOWANCE_BYTES, Waitlists};
-use self::missing::MissingCommands;
+use self::missing::{MissingCommands, UnknownMasters};
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
@@ -72,6 +72,7 @@ use crate::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics
 use crate::node::NodeHandle;
 use crate::security::auth::ClientAccess;
 pub use limits::RedisLimits;
+pub use sentinel::MasterNames;
 pub use telemetry::RedisMetrics;
 
 #[derive(Clone, Debug)]
@@ -87,6 +88,7 @@ pub struct RedisOptions {
     pub port: u16,
     /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
     pub only_sentinel: bool,
+    pub master_names: MasterNames,
     pub clients: ClientAccess,
     /// Decides which batches get a span. Without it, none does.
     pub sampler: Option<Sampler>,
@@ -105,6 +107,7 @@ struct ServerState {
     forwarding: Forwarding,
     slow_log: SlowLog,
     missing: Arc<MissingCommands>,
+    unknown_masters: UnknownMasters,
     scripts: Scripts,
     waitlists: Waitlists,
     broker: Arc<Broker>,
@@ -149,6 +152,7 @@ impl RedisServer {
             turns: Turns::new(),
             slow_log: SlowLog::new(),
             missing: Arc::default(),
+            unknown_masters: UnknownMasters::default(),
             scripts: Scripts::default(),
             broker,
             clients: ClientRegistry::default(),

@@ -57,10 +57,40 @@ pub(super) fn is_pattern(pattern: &[u8]) -> bool {
     is_channel(pattern) || matches!(pattern, b"[-+]sdown" | b"[-+]odown")
 }
 
+/// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MasterName {
+pub(super) enum MasterKind {
     Nearest,
     Primary,
+}
+
+/// A name by which Sentinel clients ask for a node.
+#[derive(Clone, Debug)]
+pub(super) struct MasterName {
+    pub(super) text: String,
+    pub(super) kind: MasterKind,
+}
+
+/// The names `nearest` and `primary`, and their aliases.
+#[derive(Clone, Debug)]
+pub struct MasterNames(Vec<MasterName>);
+
+impl MasterNames {
+    pub fn with_aliases(of_nearest: &[String], of_primary: &[String]) -> Self {
+        let name = |text: &str, kind| MasterName { text: text.to_owned(), kind };
+        let mut names = vec![name("nearest", MasterKind::Nearest), name("primary", MasterKind::Primary)];
+        names.extend(of_nearest.iter().map(|alias| name(alias, MasterKind::Nearest)));
+        names.extend(of_primary.iter().map(|alias| name(alias, MasterKind::Primary)));
+        Self(names)
+    }
+
+    pub(super) fn all(&self) -> &[MasterName] {
+        &self.0
+    }
+
+    pub(super) fn find(&self, text: &[u8]) -> Option<&MasterName> {
+        self.0.iter().find(|name| name.text.as_bytes() == text)
+    }
 }
 
 /// The node that a name stands for.
@@ -71,16 +101,7 @@ pub(super) struct Master {
     pub(super) epoch: u64,
 }
 
-impl MasterName {
-    pub(super) const ALL: [Self; 2] = [Self::Nearest, Self::Primary];
-
-    pub(super) fn text(self) -> &'static str {
-        match self {
-            Self::Nearest => "nearest",
-            Self::Primary => "primary",
-        }
-    }
-
+impl MasterKind {
     pub(super) fn demand(self) -> SentinelDemand {
         match self {
             Self::Nearest => SentinelDemand::Nearest,
@@ -112,15 +133,14 @@ pub(super) async fn keep_announcing(server: Arc<ServerState>) {
             _ = timeout(CHECK_INTERVAL, changes.changed()) => {}
         }
         let now = server.node.directory(SentinelDemand::None);
-        for name in MasterName::ALL {
-            if let Some((old, new)) = name.master(&before).zip(name.master(&now)).filter(|(old, new)| old != new) {
-                server.broker.deliver(&events(name.text(), &old, &new));
+        for MasterName { text, kind } in server.options.master_names.all() {
+            let Some(new) = kind.master(&now) else { continue };
+            if let Some(old) = kind.master(&before).filter(|old| *old != new) {
+                server.broker.deliver(&events(text, &old, &new));
             }
-        }
-        if now.reminders != before.reminders
-            && let Some(primary) = MasterName::Primary.master(&now)
-        {
-            server.broker.deliver(&[switch(MasterName::Primary.text(), &primary, &primary)]);
+            if *kind == MasterKind::Primary && now.reminders != before.reminders {
+                server.broker.deliver(&[switch(text, &new, &new)]);
+            }
         }
         if now.dismissals != before.dismissals && !server.options.only_sentinel {
             let connections = server.clients.dismiss();

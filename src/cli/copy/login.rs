@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
 use super::connection::{RedisClient, failed, has_code};
-use crate::cli::client::token;
+use crate::cli::client::{empty_token_file, token};
 use crate::cli::failure::CliError;
 use crate::cli::nodes::{read_authorities, tls_config};
 use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities, explain};
@@ -114,7 +114,8 @@ async fn authenticate(client: &mut RedisClient, address: &ServerAddress) -> Resu
     }
     let remedy = "give its password in the URL, --from-password-file or --to-password-file";
     let Some(token) = token()? else {
-        return Err(failed(address, format_args!("{why} Set CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE, or {remedy}")));
+        let setting = empty_token_file().unwrap_or_else(|| "Set CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE".to_owned());
+        return Err(failed(address, format_args!("{why} {setting}, or {remedy}")));
     };
     let reply = client.probe(&[b"AUTH", token.trim().as_bytes()]).await?;
     let refused = |_| failed(address, format_args!("it refuses CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE: {remedy}"));

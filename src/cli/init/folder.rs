@@ -13,6 +13,7 @@ use super::ordered::{self, OrderedArgs};
 use super::plan::FilePlan;
 use super::read_text;
 use crate::cli::failure::CliError;
+use crate::text;
 
 pub(super) const CONFIG: &str = "causeway.toml";
 pub(super) const SECRET: &str = "secret";
@@ -140,7 +141,9 @@ impl HostFolder {
     fn read(dir: &Path, name: PathBuf) -> Result<Self, CliError> {
         let path = dir.join(&name).join(CONFIG);
         let invalid = |why: &str| CliError::Usage(format!("{}: {why}", path.display()));
-        let settings = MemberSettings::parse(&read_text(&path)?).map_err(|error| invalid(&error.to_string()))?;
+        let config = read_text(&path)?;
+        let settings =
+            MemberSettings::parse(&config).map_err(|error| invalid(&text::toml_fault(&config, &error.to_string())))?;
         let own = settings.members().find(|(id, _)| *id == settings.node_id);
         let (_, host) =
             own.ok_or_else(|| invalid("peers lacks this node_id: add it, or delete the folder of a removed node"))?;

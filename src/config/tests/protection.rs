@@ -34,7 +34,7 @@ fn only_loopback_is_allowed_without_a_secret() {
     }
     let both = node0(&[("CAUSEWAY_LISTEN", "0.0.0.0:8000"), ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")]);
     assert_eq!(problems(&both).len(), 2);
-    assert!(problems(&on("CAUSEWAY_INSECURE", "yes"))[0].starts_with("CAUSEWAY_INSECURE is 'yes': expected"));
+    assert!(problems(&on("CAUSEWAY_INSECURE", "2"))[0].starts_with("CAUSEWAY_INSECURE is '2': expected"));
 }
 
 #[test]

@@ -99,3 +99,13 @@ fn majority_needs_ordered_databases_and_three_nodes() {
     assert!(problems(&with("8000,8001", "all"))[0].contains("fewer than three nodes"));
     assert!(problems(&with("8000,8001,8002", ""))[0].contains("CAUSEWAY_REDIS_ORDERED beside it"));
 }
+
+#[test]
+fn sentinel_names_stand_for_nearest_or_primary() {
+    let with = |names| node0(&[("CAUSEWAY_SENTINEL_NAMES", names)]);
+    let aliases = load(&with("mymaster=primary, my-cache = Nearest,jobs.1=primary")).unwrap().sentinel_aliases;
+    assert_eq!([aliases.nearest.join(" "), aliases.primary.join(" ")], ["my-cache", "mymaster jobs.1"]);
+    for wrong in ["mymaster", "a=master", "=primary", "a b=primary", "primary=nearest", "a=primary,a=nearest"] {
+        assert!(problems(&with(wrong))[0].contains("such as mymaster=primary"), "{wrong}");
+    }
+}

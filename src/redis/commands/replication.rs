@@ -10,7 +10,6 @@ use crate::node::{NodeHandle, SentinelDemand, ServiceState};
 use crate::redis::call::Call;
 use crate::redis::error::Result;
 use crate::redis::reply::Reply;
-use crate::redis::sentinel::MasterName;
 
 /// The host and the port of an unknown master.
 const NO_HOST: &str = "?";
@@ -32,7 +31,8 @@ fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
 
 pub(super) fn role(call: &mut Call) -> Result<Reply> {
     if call.server.options.only_sentinel {
-        return Ok(Reply::Array(vec!["sentinel".into(), Reply::array(MasterName::ALL.map(MasterName::text))]));
+        let names = call.server.options.master_names.all().iter().map(|name| name.text.as_str());
+        return Ok(Reply::Array(vec!["sentinel".into(), Reply::array(names)]));
     }
     let node = &call.server.node;
     let (state, offset) = (node.service_state(), Reply::from(offset(node)));

@@ -5,14 +5,16 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::server::subcommand_error;
-use crate::node::{ClientAddress, Directory, ListedPeer, NodeHandle, SentinelDemand};
+use crate::node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
+use crate::redis::ServerState;
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, coded, error};
 use crate::redis::framing::Words;
 use crate::redis::reply::Reply;
-use crate::redis::sentinel::{Master, MasterName};
+use crate::redis::sentinel::{Master, MasterKind, MasterName};
 
-const NO_SUCH_NAME: CommandError = error("No such master with that name: a node has 'nearest' and 'primary'");
+const NO_SUCH_NAME: CommandError =
+    error("No such master with that name: a node has 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES");
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 /// Only some libraries ask their next Sentinel after this code.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
@@ -21,10 +23,11 @@ const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again i
 
 /// Waits a moment for the first primary after a start, if the command asks for that name. A program that starts with
 /// the nodes would end with an error.
-pub(in crate::redis) async fn wait_for_primary(node: &NodeHandle, mut command: Words<'_>) {
+pub(in crate::redis) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
     const PATIENCE: Duration = Duration::from_secs(3);
-    if command.nth(2) == Some(MasterName::Primary.text().as_bytes()) {
-        let mut changes = node.watch_directory();
+    let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
+    if name.is_some_and(|name| name.kind == MasterKind::Primary) {
+        let mut changes = server.node.watch_directory();
         let is_settled = |directory: &Directory| directory.own.is_none() || directory.primary.is_some();
         // After the time limit, the command says that there is none.
         let _ = timeout(PATIENCE, changes.wait_for(is_settled)).await;
@@ -33,21 +36,27 @@ pub(in crate::redis) async fn wait_for_primary(node: &NodeHandle, mut command: W
 
 pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
-    let name = call.args.clone().next().unwrap_or_default();
-    let name = MasterName::ALL.into_iter().find(|known| known.text().as_bytes() == name).ok_or(NO_SUCH_NAME);
+    let names = &call.server.options.master_names;
+    let name = || {
+        let asked = call.args.clone().next().unwrap_or_default();
+        names.find(asked).ok_or_else(|| {
+            call.server.unknown_masters.note(asked);
+            NO_SUCH_NAME
+        })
+    };
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"get-master-addr-by-name" | b"get-primary-addr-by-name", 1) => {
-            let Ok(name) = name else { return Ok(Reply::NullArray) };
-            let ClientAddress { host, port } = look_up(call, name)?.0.address;
+            let Ok(name) = name() else { return Ok(Reply::NullArray) };
+            let ClientAddress { host, port } = look_up(call, name.kind)?.0.address;
             Ok(Reply::array([&host[..], &port.to_string()]))
         }
-        (b"master" | b"primary", 1) => name.and_then(|name| describe(call, name)),
+        (b"master" | b"primary", 1) => name().and_then(|name| describe(call, name)),
         (b"masters" | b"primaries", 0) => {
-            Ok(Reply::array(MasterName::ALL.into_iter().filter_map(|name| describe(call, name).ok())))
+            Ok(Reply::array(names.all().iter().filter_map(|name| describe(call, name).ok())))
         }
         // A program that read at another node could miss its own writes. Libraries read at the master instead.
-        (b"replicas" | b"slaves", 1) => name.map(|_| Reply::Array(Vec::new())),
-        (b"sentinels", 1) => name.map(|_| {
+        (b"replicas" | b"slaves", 1) => name().map(|_| Reply::Array(Vec::new())),
+        (b"sentinels", 1) => name().map(|_| {
             let directory = call.server.node.directory(SentinelDemand::None);
             Reply::Array(other_sentinels(call, &directory))
         }),
@@ -66,11 +75,11 @@ fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
 }
 
 /// A node that knows no available node for a name answers as Redis Sentinel does: with the last one, which is down.
-fn look_up(call: &Call, name: MasterName) -> Result<(Master, Directory)> {
+fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
-    let mut directory = node.directory(name.demand());
+    let mut directory = node.directory(kind.demand());
     if directory.own.is_none() {
-        let client = call.server.clients.find(call.session.id).filter(|_| name == MasterName::Nearest);
+        let client = call.server.clients.find(call.session.id).filter(|_| kind == MasterKind::Nearest);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
         // Without an address the node does not ask its peers, of which one may be better.
         if !directory.is_available && !node.view().links.is_empty() {
@@ -78,7 +87,7 @@ fn look_up(call: &Call, name: MasterName) -> Result<(Master, Directory)> {
         }
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });
     }
-    let master = name.master(&directory).ok_or(if directory.is_available { NO_PRIMARY_YET } else { UNKNOWN })?;
+    let master = kind.master(&directory).ok_or(if directory.is_available { NO_PRIMARY_YET } else { UNKNOWN })?;
     Ok((master, directory))
 }
 
@@ -87,27 +96,27 @@ pub(super) fn info_fields(call: &Call) -> Vec<(String, String)> {
     let directory = call.server.node.directory(SentinelDemand::None);
     let sentinels = other_sentinels(call, &directory).len() + 1;
     let mut fields = Vec::new();
-    for name in MasterName::ALL {
-        let Some(Master { address: ClientAddress { host, port }, is_down, .. }) = name.master(&directory) else {
+    for name in call.server.options.master_names.all() {
+        let Some(Master { address: ClientAddress { host, port }, is_down, .. }) = name.kind.master(&directory) else {
             continue;
         };
         let status = if is_down { "sdown" } else { "ok" };
-        let text = format!("name={},status={status},address={host}:{port},slaves=0,sentinels={sentinels}", name.text());
+        let text = format!("name={},status={status},address={host}:{port},slaves=0,sentinels={sentinels}", name.text);
         fields.push((format!("master{}", fields.len()), text));
     }
     fields.insert(0, ("sentinel_masters".to_owned(), fields.len().to_string()));
     fields
 }
 
-fn describe(call: &Call, name: MasterName) -> Result<Reply> {
-    let (Master { address, is_down, epoch }, directory) = look_up(call, name)?;
+fn describe(call: &Call, name: &MasterName) -> Result<Reply> {
+    let (Master { address, is_down, epoch }, directory) = look_up(call, name.kind)?;
     let numbers = [
         ("config-epoch", epoch),
         ("num-slaves", 0),
         ("num-other-sentinels", other_sentinels(call, &directory).len() as u64),
         ("quorum", 1),
     ];
-    Ok(instance(name.text(), &address, if is_down { "s_down,master" } else { "master" }, &numbers))
+    Ok(instance(&name.text, &address, if is_down { "s_down,master" } else { "master" }, &numbers))
 }
 
 /// The first five fields have the order of Redis Sentinel, because Predis reads them by position.

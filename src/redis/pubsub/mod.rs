@@ -65,9 +65,9 @@ impl Broker {
         let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
         // The thread ends when the broker is dropped.
         let thread = thread::Builder::new().name("publish".to_owned()).spawn(move || {
- let _guard = PanicGuard::new("the thread for messages");
- dispatcher.run(&taken);
-});
+            let _guard = PanicGuard::new("the thread for messages");
+            dispatcher.run(&taken);
+        });
         thread.expect("a starting node can create threads");
         Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), writers: Waitlist::default() })
     }

@@ -22,6 +22,10 @@ struct Sentinels {
 
 impl Sentinels {
     async fn start() -> Self {
+        Self::with_names("").await
+    }
+
+    async fn with_names(names: &str) -> Self {
         let ports: [u16; 3] = free_ports();
         let sentinel_ports: [u16; 3] = free_ports();
         let advertising = |id, launch| {
@@ -29,6 +33,7 @@ impl Sentinels {
             with_port(launch, port)
                 .with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
                 .with("CAUSEWAY_SENTINEL_LISTEN", &format!("127.0.0.1:{}", sentinel_ports[id as usize]))
+                .with("CAUSEWAY_SENTINEL_NAMES", names)
         };
         let cluster = Cluster::linked_with(advertising).await;
         cluster.until_acknowledged().await;
@@ -263,4 +268,33 @@ async fn redis_rs_fails_over_by_the_sentinel_port() {
     sentinels.cluster.nodes[old].crash();
     let new = sentinels.until_primary_among(&others(old)).await;
     assert_eq!(write().unwrap(), Some(new));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configured_name_follows_the_name_that_it_stands_for() {
+    let sentinels = Sentinels::with_names("mymaster=primary,cache=nearest").await;
+    let primary = sentinels.until_primary_among(&[0, 1, 2]).await;
+    let asked = others(primary)[0];
+    assert_eq!(["mymaster", "cache"].map(|name| sentinels.named(asked, name)), [Some(primary), Some(asked)]);
+    let masters = sentinels.sentinel(asked).call("SENTINEL masters");
+    let names: Vec<_> = masters.as_array().unwrap().iter().map(|master| &master[1]).collect();
+    assert_eq!(names, ["nearest", "primary", "cache", "mymaster"]);
+
+    let mut listener = sentinels.sentinel(asked);
+    listener.call("SUBSCRIBE +switch-master");
+    sentinels.cluster.nodes[primary].drain();
+    let switch = std::iter::repeat_with(|| listener.reply()).find(|it| it[2].as_str().unwrap().starts_with("mymaster"));
+    assert!(others(primary).iter().any(|next| switch == Some(sentinels.switch("mymaster", primary, *next))));
+}
+
+#[tokio::test]
+async fn unknown_name_is_logged_once() {
+    let node = RedisNode::start(&[]).await;
+    let secret = "s".repeat(33);
+    for name in ["redis-1", "redis-1", &secret] {
+        assert_eq!(node.client().call(&format!("SENTINEL get-master-addr-by-name {name}")), "*-1");
+    }
+    let log = node.process.log();
+    assert_eq!(log.matches("add redis-1=primary to CAUSEWAY_SENTINEL_NAMES").count(), 1, "{log}");
+    assert!(log.contains("add NAME=primary") && !log.contains(&secret), "{log}");
 }

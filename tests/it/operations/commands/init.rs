@@ -166,6 +166,7 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
 fn first_and_added_hosts_get_the_ordered_databases() {
     let place = InitDirectory::with(&["--ordered", "0, 2", "--ordered-majority", "a", "b", "c"]);
     place.edit("a/causeway.toml", "= \"0,2\"", "= [0, 2]");
+    place.edit("a/causeway.toml", "redis_ordered_majority = 1", "redis_ordered_majority = true");
     place.init_succeeds(&["--add", "d"]);
     for config in ["b/causeway.toml", "d/causeway.toml"].map(|file| place.read(file)) {
         assert!(config.contains("\nredis_ordered = \"0,2\"\n"), "{config}");
@@ -210,6 +211,7 @@ async fn mistakes_with_tokens_name_their_setting() {
     let _node = place.start("127.0.0.1", ports[0]).await;
     let token = place.read("admin.token");
     for (variable, code, remedy) in [
+        ("CAUSEWAY_TOKEN_FILE=/dev/null", 3, "/dev/null (CAUSEWAY_TOKEN_FILE) is empty"),
         ("CAUSEWAY_TOKEN_FILE=", 3, "commands send the token in CAUSEWAY_TOKEN"),
         ("CAUSEWAY_TOKEN=other", 3, "its CAUSEWAY_TOKENS_FILE needs the line"),
         ("CAUSEWAY_TOKEN_FILE=causeway-cluster/127.0.0.1/tokens", 3, "send the token itself"),
