@@ -78,11 +78,9 @@ pub fn start(
     let NodeOptions { replica: replica_options, seed, admission, addresses, min_free_bytes, max_log_bytes } = options;
     let members = members(&replica_options, addresses);
     let began_new = storage.disk().is_new();
-    let (request_senders, report_requests) =
-        replica_options.peers.iter().map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
+    let (request_senders, report_requests) = channel_per_peer(&replica_options, MAX_REPORT_REQUESTS);
     let history = Arc::new(History::behind(recovered.checkpoint.position));
-    let (order_senders, orders): (_, Vec<_>) =
-        replica_options.peers.iter().map(|_| mpsc::channel(replica_options.max_in_flight)).unzip();
+    let (order_senders, orders) = channel_per_peer(&replica_options, replica_options.max_in_flight);
     let (replica, epoch) = start_replica(replica_options, seed, recovered);
     let (view_sender, view) = watch::channel(Arc::new(replica.view()));
     let (commands, sink) = (Arc::new(Inbox::default()), SinkSlot::default());
@@ -140,6 +138,10 @@ pub fn start(
         held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
     };
     Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
+}
+
+fn channel_per_peer<T>(options: &ReplicaOptions, capacity: usize) -> (Vec<mpsc::Sender<T>>, Vec<mpsc::Receiver<T>>) {
+    options.peers.iter().map(|_| mpsc::channel(capacity)).unzip()
 }
 
 /// Also returns the zero of the replica's monotonic time.

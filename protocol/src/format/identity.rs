@@ -57,7 +57,16 @@ pub fn encode(identity: &StoredIdentity) -> Vec<u8> {
     let peer_versions = (!peer_versions.is_empty()).then(|| peer_versions.clone());
     dto::seal(
         VERSION,
-        &IdentityDto { format: *format, cluster, node: node.0, log: *log, began_empty, peer_versions, is_plain, is_new },
+        &IdentityDto {
+            format: *format,
+            cluster,
+            node: node.0,
+            log: *log,
+            began_empty,
+            peer_versions,
+            is_plain,
+            is_new,
+        },
     )
 }
 

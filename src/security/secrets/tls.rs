@@ -102,7 +102,8 @@ impl ExpiryMetrics {
             registry,
         );
         let help = "1 for the certificate that expires first.";
-        let name = register_int_gauge_vec_with_registry!("causeway_tls_first_to_expire", help, &["certificate"], registry);
+        let name =
+            register_int_gauge_vec_with_registry!("causeway_tls_first_to_expire", help, &["certificate"], registry);
         let metrics = Self { time, name: name.expect("this is valid, and each node has a registry of its own") };
         metrics.set(&TlsMaterial::default());
         metrics
@@ -118,7 +119,8 @@ impl ExpiryMetrics {
 
 /// Logs what is in force, and what will not work.
 fn log_material(what: &str, material: &TlsMaterial) {
-    let (expires, first_to_expire) = material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
+    let (expires, first_to_expire) =
+        material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
     let (shows, trusts) = (material.identity.is_some(), material.authorities.is_some());
     tracing::info!(shows, trusts, expires, first_to_expire, "{what}");
     material.warnings(unix_time()).iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -38,7 +38,10 @@ fn certificate_validity_is_parsed() {
             },
             "",
         );
-        assert_eq!(material.first_to_expire().map(|first| first.validity), Some(Validity { not_before: Y2020, not_after: expected }));
+        assert_eq!(
+            material.first_to_expire().map(|first| first.validity),
+            Some(Validity { not_before: Y2020, not_after: expected })
+        );
     }
     let leap = material(|params| params.not_after = date_time_ymd(2024, 2, 29), "");
     assert_eq!(leap.first_to_expire().unwrap().validity.not_after, 1_709_164_800);

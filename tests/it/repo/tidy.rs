@@ -38,7 +38,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("requests", &["replica"]),
     ("servers", &[]),
     ("replication", &["background", "causality", "types", "replica", "format", "storage", "node", "security"]),
-    ("observability", &["background", "causality", "types", "replica", "format", "storage", "node", "requests", "usage"]),
+    (
+        "observability",
+        &["background", "causality", "types", "replica", "format", "storage", "node", "requests", "usage"],
+    ),
     ("console", &[]),
     ("listen", &["background", "security"]),
     ("security", &["background", "text"]),

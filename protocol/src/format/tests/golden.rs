@@ -51,7 +51,12 @@ golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decod
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
-golden!(new_identity, identity::StoredIdentity { is_new: true, ..examples::identity() }, identity::encode, identity::decode);
+golden!(
+    new_identity,
+    identity::StoredIdentity { is_new: true, ..examples::identity() },
+    identity::encode,
+    identity::decode
+);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
 golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
 golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);

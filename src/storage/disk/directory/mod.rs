@@ -76,12 +76,7 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         }
         None => begin(path, identity).map_err(|error| io_error(path, error))?,
     };
-    Ok(LockedDirectory {
-        path: path.to_owned(),
-        identity: Mutex::new(stored),
-        has_hard_links: OnceLock::new(),
-        lock,
-    })
+    Ok(LockedDirectory { path: path.to_owned(), identity: Mutex::new(stored), has_hard_links: OnceLock::new(), lock })
 }
 
 /// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished

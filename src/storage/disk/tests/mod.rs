@@ -170,7 +170,7 @@ fn a_newer_format_is_refused() {
         began_empty: false,
         peer_versions: Default::default(),
         is_plain: false,
- is_new: false,
+        is_new: false,
     };
     for bytes in [identity::encode(&newer), frame::seal(directory::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
@@ -192,7 +192,7 @@ fn an_old_format_is_refused() {
             began_empty: false,
             peer_versions: Default::default(),
             is_plain: false,
- is_new: false,
+            is_new: false,
         };
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
         let refusal = refusal(&path(&directory));
@@ -237,7 +237,7 @@ fn interrupted_first_start_is_repeated() {
         began_empty: false,
         peer_versions: Default::default(),
         is_plain: false,
- is_new: false,
+        is_new: false,
     });
     let begun: [(&str, &[u8]); 6] = [
         ("lock", b""),

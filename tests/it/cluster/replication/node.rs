@@ -85,8 +85,12 @@ impl Setup {
         // Each node needs its own subscriber, so that its spans stay separate.
         let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
         let runtime = Background(Some(runtime_with(Dispatch::new(subscriber))));
-        let tries =
-            Arc::new(Tries { inner: telemetry.observer(), failed: Mutex::default(), panics_before_push: AtomicBool::default(), panics_after_push: AtomicBool::default() });
+        let tries = Arc::new(Tries {
+            inner: telemetry.observer(),
+            failed: Mutex::default(),
+            panics_before_push: AtomicBool::default(),
+            panics_after_push: AtomicBool::default(),
+        });
         let (storage, recovered) = self.open().await;
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, tries.clone());

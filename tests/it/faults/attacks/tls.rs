@@ -4,8 +4,8 @@
 mod exchange;
 
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
 use reqwest::{Method, tls::Version};
 use serde_json::json;
