@@ -7,6 +7,7 @@
 mod cjson;
 mod cmsgpack;
 mod native;
+mod shortcuts;
 mod stack;
 
 use std::sync::LazyLock;
@@ -53,6 +54,7 @@ pub fn new_lua() -> Result<Lua> {
     support.raw_set("check_caught", lua.create_function(limits::check_caught)?)?;
     support.raw_set("collect", lua.create_function(|lua, ()| lua.gc_collect())?)?;
     support.raw_set("loadstring", lua.create_function(loadstring)?)?;
+    support.raw_set("shortcut", lua.create_function(shortcuts::shortcut)?)?;
     globals.raw_set("cjson", create_library(&lua, cjson::push_library)?)?;
     globals.raw_set("cmsgpack", create_library(&lua, cmsgpack::push_library)?)?;
     for bytecode in &*BYTECODE {

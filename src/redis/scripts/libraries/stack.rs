@@ -17,7 +17,7 @@ use std::ffi::{CStr, c_int};
 use std::marker::PhantomData;
 use std::{ptr, slice};
 
-use mlua::{Lua, Table, ffi};
+use mlua::{Function, Lua, Table, ffi};
 
 /// An error is the text that the script gets, after the place of its call.
 pub(super) type Result<T, E = String> = std::result::Result<T, E>;
@@ -69,6 +69,42 @@ unsafe extern "C-unwind" fn call<S>(state: *mut ffi::lua_State) -> c_int {
         stack.push_string(message.as_bytes());
         ffi::lua_concat(state, 2);
         ffi::lua_error(state)
+    }
+}
+
+/// Returns a function that runs `builtin` if `applies` holds for its arguments, and otherwise calls `replacement`.
+/// `builtin` must be a function of Luau's library that has no upvalues.
+pub(super) fn create_shortcut(
+    lua: &Lua,
+    applies: fn(&CallStack) -> bool,
+    builtin: Function,
+    replacement: Function,
+) -> mlua::Result<Function> {
+    // SAFETY: mlua calls the closure in protected mode, with the two functions on the stack. The name is static.
+    unsafe {
+        lua.exec_raw((builtin, replacement), |state| {
+            ffi::lua_rawcheckstack(state, 1);
+            ffi::lua_newuserdata(state, size_of_val(&applies)).cast::<fn(&CallStack) -> bool>().write(applies);
+            ffi::lua_pushcclosured(state, call_shortcut, c"shortcut".as_ptr(), 3);
+        })
+    }
+}
+
+unsafe extern "C-unwind" fn call_shortcut(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: only `create_shortcut` makes closures of this function, with these upvalues. The built-in function gets the
+    // stack that a call would give it. No value that `applies` has read is in use when the replacement runs.
+    unsafe {
+        let applies = *ffi::lua_touserdata(state, ffi::lua_upvalueindex(3)).cast::<fn(&CallStack) -> bool>();
+        if applies(&CallStack::new(state, ""))
+            && let Some(builtin) = ffi::lua_tocfunction(state, ffi::lua_upvalueindex(1))
+        {
+            return builtin(state);
+        }
+        ffi::lua_rawcheckstack(state, 1);
+        ffi::lua_pushvalue(state, ffi::lua_upvalueindex(2));
+        ffi::lua_insert(state, 1);
+        ffi::lua_call(state, ffi::lua_gettop(state) - 1, ffi::LUA_MULTRET);
+        ffi::lua_gettop(state)
     }
 }
 

@@ -17,7 +17,7 @@ pick(_G, "gcinfo getmetatable ipairs next pairs rawequal rawget rawset select se
 globals._G, globals._VERSION = globals, "Lua 5.1"
 globals.coroutine = pick(coroutine, "create running status yield")
 globals.string = {}
-globals.table = pick(table, "getn insert maxn remove")
+globals.table = pick(table, "getn maxn")
 globals.math = pick(math, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10")
 pick(math, "modf pi pow rad sin sinh sqrt tan tanh", globals.math)
 globals.math.mod = math.fmod
@@ -32,10 +32,71 @@ local function text_argument(name, position, value)
   return if type(value) == "string" then value else string_argument(name, position, value)
 end
 
-for name, builtin in pick(string, "byte len lower rep reverse sub upper") do
-  globals.string[name] = function(text, ...)
-    return builtin(text_argument(name, 1, text), ...)
+-- Lua 5.1 converts a number to 64 bits, and Luau to 32. Both convert a number of less than this size alike.
+local INT_END = 2 ^ 31
+
+local function is_small(value)
+  return type(value) == "number" and value < INT_END and value > -INT_END
+end
+
+-- Converts as Redis does on x86-64, where NaN and all numbers beyond 64 bits become the least integer.
+local function long_argument(name, position, value, default)
+  local integer = integer_argument(name, position, value, default)
+  return if math.abs(integer) < 2 ^ 63 then integer else -2 ^ 63
+end
+
+-- Returns a position in a string. No string is long enough to tell larger positions apart.
+local function position_argument(name, position, value, default)
+  return math.clamp(long_argument(name, position, value, default), 1 - INT_END, INT_END - 1)
+end
+
+-- Returns a count or an index of a table. Lua 5.1 keeps the lowest 32 bits of these.
+local function int_argument(name, position, value)
+  if is_small(value) then
+    -- The addition turns -0 into 0.
+    return math.modf(value) + 0
   end
+  local low_bits = long_argument(name, position, value) % 2 ^ 32
+  return if low_bits < INT_END then low_bits else low_bits - 2 ^ 32
+end
+
+for name, builtin in pick(string, "len lower reverse upper") do
+  globals.string[name] = function(text)
+    return builtin(text_argument(name, 1, text))
+  end
+end
+
+function globals.string.sub(text, first, last)
+  text = text_argument("sub", 1, text)
+  return string.sub(text, position_argument("sub", 2, first), position_argument("sub", 3, last, -1))
+end
+
+-- The three arguments of `string.byte` lie on the stack, too.
+local function checked_slice(...)
+  if select("#", ...) + 3 > support.MAX_VALUES then
+    fail("stack overflow (string slice too long)")
+  end
+  return ...
+end
+
+function globals.string.byte(text, first, last)
+  text = text_argument("byte", 1, text)
+  first = position_argument("byte", 2, first, 1)
+  return checked_slice(string.byte(text, first, position_argument("byte", 3, last, first)))
+end
+
+function globals.string.rep(text, count)
+  return string.rep(text_argument("rep", 1, text), int_argument("rep", 2, count))
+end
+
+function globals.string.char(...)
+  local codes = table.pack(...)
+  for position = 1, codes.n do
+    if not is_small(codes[position]) then
+      codes[position] = int_argument("char", position, codes[position])
+    end
+  end
+  return string.char(unpack(codes))
 end
 
 local function table_argument(name, value)
@@ -63,10 +124,16 @@ function globals.tostring(...)
   return if rawequal(value, support.null) then "userdata: (nil)" else tostring(...)
 end
 
+-- Returns the first and the last index of a part of a list. `position` is that of the argument `first`.
+local function range_arguments(name, position, list, first, last)
+  table_argument(name, list)
+  first = if first == nil then 1 else int_argument(name, position, first)
+  return first, if last == nil then rawlen(list) else int_argument(name, position + 1, last)
+end
+
 function globals.unpack(...)
   local list, first, last = ...
-  table_argument("unpack", list)
-  first, last = integer_argument("unpack", 2, first, 1), integer_argument("unpack", 3, last, rawlen(list))
+  first, last = range_arguments("unpack", 2, list, first, last)
   if last - first + 1 + select("#", ...) > support.MAX_VALUES then
     fail("too many results to unpack")
   end
@@ -119,7 +186,6 @@ local function of_numbers(name, builtin)
   end
 end
 globals.math.max, globals.math.min = of_numbers("max", math.max), of_numbers("min", math.min)
-globals.string.char = of_numbers("char", string.char)
 
 -- After `math.randomseed`, the numbers are those of POSIX's `lrand48`, as in Redis. Its state of 48 bits is kept in two
 -- halves, so that all products are exact.
@@ -171,11 +237,52 @@ local function check_sets(text, pattern)
   end
 end
 
+-- Short patterns that were translated lately.
+local translations, translation_count = {}, 0
+local MAX_TRANSLATIONS, MAX_REMEMBERED_BYTES = 256, 128
+
+-- Returns the pattern for Luau. In Lua 5.1, a zero byte ends a pattern, and `%g` is no class.
+local function translate(pattern)
+  local zero = string.find(pattern, "\0", 1, true)
+  local translation = if zero then string.sub(pattern, 1, zero - 1) else pattern
+  if string.find(translation, "%g", 1, true) or string.find(translation, "%G", 1, true) then
+    translation = string.gsub(translation, "%%(.)", { g = "g", G = "G" })
+  end
+  if #pattern <= MAX_REMEMBERED_BYTES then
+    if translation_count == MAX_TRANSLATIONS then
+      translations, translation_count = {}, 0
+    end
+    translations[pattern] = translation
+    translation_count += 1
+  end
+  return translation
+end
+
+local function pattern_argument(name, pattern)
+  return translations[pattern] or translate(text_argument(name, 2, pattern))
+end
+
+-- Lua 5.1 begins a search at the end of the text, if the start lies beyond it.
+local function start_argument(name, text, start)
+  return math.min(if is_small(start) then start else position_argument(name, 3, start), #text + 1)
+end
+
+local SPECIALS = "[%^$*+?.([%%-]"
+
 function globals.string.find(text, pattern, start, is_plain)
   text, pattern = text_argument("find", 1, text), text_argument("find", 2, pattern)
+  if start ~= nil then
+    start = start_argument("find", text, start)
+  end
+  if not is_plain and translations[pattern] ~= pattern then
+    local translation = pattern_argument("find", pattern)
+    -- Without a special character before its first zero byte, the whole pattern is plain text.
+    is_plain = translation ~= pattern and not string.find(string.match(pattern, "^%Z*"), SPECIALS)
+    pattern = if is_plain then pattern else translation
+  end
   if not is_costly(text, pattern) then
     return string.find(text, pattern, start, is_plain)
-  elseif not is_plain and string.find(pattern, "[%^$*+?.([%%-]") then
+  elseif not is_plain and string.find(pattern, SPECIALS) then
     check_sets(text, pattern)
     return string.find(text, pattern, start)
   end
@@ -188,20 +295,24 @@ function globals.string.find(text, pattern, start, is_plain)
 end
 
 function globals.string.match(text, pattern, start)
-  text, pattern = text_argument("match", 1, text), text_argument("match", 2, pattern)
+  text, pattern = text_argument("match", 1, text), pattern_argument("match", pattern)
+  if start ~= nil then
+    start = start_argument("match", text, start)
+  end
   check_sets(text, pattern)
   return string.match(text, pattern, start)
 end
 
 function globals.string.gmatch(text, pattern)
-  text, pattern = text_argument("gmatch", 1, text), text_argument("gmatch", 2, pattern)
+  text, pattern = text_argument("gmatch", 1, text), pattern_argument("gmatch", pattern)
   check_sets(text, pattern)
   return string.gmatch(text, pattern)
 end
 globals.string.gfind = globals.string.gmatch
 
+-- At the end of a replacement, Lua 5.1 takes the zero byte after the string as the escaped character.
 local function without_needless_escape(character)
-  return not string.find(character, "[%d%%]") and character
+  return if character == "" then "\0" else not string.find(character, "[%d%%]") and character
 end
 
 -- Returns the same replacement for `gsub`, except that it gives numbers as text.
@@ -219,16 +330,21 @@ local function replacement_with_text(replacement)
 end
 
 function globals.string.gsub(text, pattern, replacement, limit)
-  text, pattern = text_argument("gsub", 1, text), text_argument("gsub", 2, pattern)
+  text, pattern = text_argument("gsub", 1, text), pattern_argument("gsub", pattern)
+  if limit ~= nil and not is_small(limit) then
+    limit = int_argument("gsub", 4, limit)
+  end
   check_sets(text, pattern)
   if type(replacement) == "string" and string.find(replacement, "%", 1, true) then
     -- Luau refuses a replacement such as `%-`.
-    replacement = string.gsub(replacement, "%%(.)", without_needless_escape)
+    replacement = string.gsub(replacement, "%%(.?)", without_needless_escape)
   elseif type(replacement) ~= "string" then
     replacement = replacement_with_text(replacement)
   end
   return string.gsub(text, pattern, replacement, limit)
 end
+
+local MIN_UNFORMATTED_BYTES = 100
 
 local function format_piecewise(format, values)
   local position = 0
@@ -242,23 +358,25 @@ local function format_piecewise(format, values)
       return globals.tostring(values[position])
     end
     local convert = if kind == "s" or kind == "q" then string_argument else support.number_argument
-    return string.format(directive, convert("format", position + 1, values[position]))
+    local piece = string.format(directive, convert("format", position + 1, values[position]))
+    -- Lua 5.1 ends a piece at a zero byte, unless it is a long string.
+    local zero = #piece < MIN_UNFORMATTED_BYTES and string.find(piece, "\0", 1, true)
+    return if zero then string.sub(piece, 1, zero - 1) else piece
   end
   return (string.gsub(format, "(%%[-+ #%d.]*(.?))", format_next))
 end
 
 -- Luau's function gets all values at once only if they are few and short, and if it prints them as Lua 5.1 does.
 function globals.string.format(format, ...)
+  format = text_argument("format", 1, format)
   local count = select("#", ...)
   local is_simple = count <= 32
   for position = 1, if is_simple then count else 0 do
     local value = select(position, ...)
     is_simple = is_simple and not prints_differently(value) and (type(value) ~= "string" or #value <= 4096)
   end
-  if is_simple then
-    return string.format(format, ...)
-  end
-  return format_piecewise(string_argument("format", 1, format), { ... })
+  local text = is_simple and string.format(format, ...)
+  return if text and not string.find(text, "\0", 1, true) then text else format_piecewise(format, { ... })
 end
 
 local function with_numbers_as_text(list)
@@ -270,9 +388,8 @@ local function with_numbers_as_text(list)
 end
 
 function globals.table.concat(list, separator, first, last)
-  table_argument("concat", list)
   separator = printable(separator)
-  first, last = integer_argument("concat", 3, first, 1), integer_argument("concat", 4, last, rawlen(list))
+  first, last = range_arguments("concat", 3, list, first, last)
   for index = first, last do
     local value = rawget(list, index)
     if value == nil then
@@ -282,6 +399,38 @@ function globals.table.concat(list, separator, first, last)
     end
   end
   return table.concat(list, separator, first, last)
+end
+
+local function insert_at(list, index, value)
+  table_argument("insert", list)
+  index = int_argument("insert", 2, index)
+  if index >= 1 then
+    table.insert(list, index, value)
+    return
+  end
+  -- Luau would move nothing for an index before the list. A loop from that index could take billions of steps.
+  local moved, length = { [index] = value }, rawlen(list)
+  for key, member in next, list do
+    if type(key) == "number" and key % 1 == 0 and key >= index and key <= length then
+      moved[key + 1] = member
+      rawset(list, key, nil)
+    end
+  end
+  for key, member in next, moved do
+    rawset(list, key, member)
+  end
+end
+
+function globals.table.insert(...)
+  if select("#", ...) == 3 then
+    insert_at(...)
+  else
+    table.insert(...)
+  end
+end
+
+function globals.table.remove(list, index)
+  return table.remove(list, if index == nil then nil else int_argument("remove", 2, index))
 end
 
 local function is_less(left, right)
@@ -303,9 +452,18 @@ end
 for _, name in { "foreach", "foreachi" } do
   local builtin = table[name]
   globals.table[name] = function(list, visit)
+    if type(visit) ~= "function" then
+      bad_argument(name, 2, "function expected, got " .. type(visit))
+    end
     return builtin(list, function(key, value)
       return (visit(key, value))
     end)
+  end
+end
+
+for library, names in { string = "byte find rep sub", table = "insert remove" } do
+  for name, builtin in pick(_G[library], names) do
+    globals[library][name] = support.shortcut(name, builtin, globals[library][name])
   end
 end
 

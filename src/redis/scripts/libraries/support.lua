@@ -5,7 +5,7 @@ local support = ...
 -- Raises an error at the line of the script that called the library.
 local function fail(message, ...)
   local level = 2
-  while debug.info(level, "s") == "library" do
+  while debug.info(level, "s") == "library" or (debug.info(level, "s") == "[C]" and debug.info(level, "n") == "shortcut") do
     level += 1
   end
   error(string.format(message, ...), level)

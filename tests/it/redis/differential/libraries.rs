@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Servers;
-use crate::redis::client::{Client, is_error};
+use crate::redis::client::{Client, is_error, strings};
 use crate::redis::scripts::libraries::damaged_inputs;
 use crate::repo::corpus::libraries::SCRIPT;
 
@@ -38,4 +38,41 @@ async fn damaged_inputs_are_decoded_as_by_redis() {
     for input in damaged_inputs(1).take(2_000) {
         assert_eq!(difference(&mut clients, SCRIPT, &input), None, "{}", input.escape_ascii());
     }
+}
+
+/// Returns the calls of edges.txt, with each combination of values for their placeholders.
+fn edge_calls() -> Vec<String> {
+    let lines = include_str!("libraries/edges.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let (placeholders, calls): (Vec<_>, Vec<_>) = lines.partition(|line| line.starts_with('$'));
+    let mut calls: Vec<String> = calls.into_iter().map(String::from).collect();
+    // A value may have a later placeholder in it.
+    for (name, values) in placeholders.iter().map(|line| line.split_once(" = ").unwrap()) {
+        // C does not define the conversion of these numbers, and a node follows x86-64.
+        let values = values.split(" | ").filter(|value| cfg!(target_arch = "x86_64") || *value != "$BEYOND");
+        while calls.iter().any(|call| call.contains(name)) {
+            let expand = |call: String| match call.contains(name) {
+                true => values.clone().map(|value| call.replacen(name, value, 1)).collect(),
+                false => vec![call],
+            };
+            calls = calls.into_iter().flat_map(expand).collect();
+        }
+    }
+    calls
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn strings_and_tables_get_the_results_of_redis_at_their_edges() {
+    let servers = Servers::start().await;
+    let (mut clients, calls, mut differences) = (servers.clients(), edge_calls(), Vec::new());
+    for calls in calls.chunks(500) {
+        let functions: String = calls.iter().map(|call| format!("function() return {call} end,\n")).collect();
+        let script = include_str!("libraries/edges.lua").replace("FUNCTIONS", &functions);
+        let [ours, theirs] = clients.each_mut().map(|client| strings(&client.ask(&[b"EVAL", script.as_bytes(), b"0"])));
+        assert_eq!([ours.len(), theirs.len()], [calls.len(); 2]);
+        for ((call, ours), theirs) in calls.iter().zip(ours).zip(theirs).filter(|((_, ours), theirs)| ours != theirs) {
+            differences.push(format!("{call}: the node says {ours:?}, Redis {theirs:?}"));
+        }
+    }
+    assert!(differences.is_empty(), "{} of {} calls:\n{}", differences.len(), calls.len(), differences.join("\n"));
 }

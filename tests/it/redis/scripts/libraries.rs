@@ -72,6 +72,15 @@ fn library_calls_check_the_time_at_each_of_their_steps() {
 }
 
 #[tokio::test]
+async fn positions_outside_of_a_string_or_a_list_count_as_in_lua_5_1() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    assert_eq!(client.script("return ('abc'):sub(2, 2^31)"), "bc");
+    assert_eq!(client.script("return {string.find('abc', '', 10)}"), json!([4, 3]));
+    assert_eq!(client.script("local list = {1, 2} table.insert(list, 0, 9) return {list[0], list[3]}"), json!([9, 2]));
+}
+
+#[tokio::test]
 async fn endless_library_calls_end_the_script() {
     let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_MS", "50")]).await;
     let setup = "local long, tree = ('0'):rep(2^21), {} for _ = 1, 16 do tree = {tree, tree, tree, tree, tree} end";
