@@ -23,8 +23,8 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
 }
 
-/// `valkey-cli` goes on after this error, and after no other.
-pub(super) fn readonly(_: &mut Call) -> Result<Reply> {
+/// Answers the commands of Redis Cluster. Tools look for this error: `valkey-cli` goes on after no other.
+pub(super) fn no_cluster(_: &mut Call) -> Result<Reply> {
     Err(error("This instance has cluster support disabled"))
 }
 

@@ -25,6 +25,8 @@ use crate::types::KeyCause;
 pub(in crate::redis) static COMMANDS: LazyLock<Vec<CommandSpec>> =
     LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());
 
+const NO_CLUSTER: &str = "Tells tools that this is no Redis Cluster";
+
 /// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and [flags](super::Flag).
 #[rustfmt::skip]
 const OF_KEYS: &[CommandSpec] = &[
@@ -204,8 +206,10 @@ const OF_NODE: &[CommandSpec] = &[
             "Returns or changes settings").with(&[Alone, NotInScripts]),
     command(Server, "command", -1, Keyless, NoKeys, server::command)
         .help("[COUNT|LIST|GETKEYS name arg [arg ...]|INFO [name ...]|DOCS [name ...]]", "Describes the commands"),
-    command(Server, "readonly", 1, Keyless, NoKeys, server::readonly)
-        .help("", "Tells tools that this is no Redis Cluster"),
+    command(Server, "cluster", -2, Keyless, NoKeys, server::no_cluster).help("subcommand [arg ...]", NO_CLUSTER),
+    command(Server, "asking", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
+    command(Server, "readonly", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
+    command(Server, "readwrite", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
     command(Server, "role", 1, Keyless, NoKeys, replication::role)
         .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts]),
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)

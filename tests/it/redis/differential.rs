@@ -158,11 +158,22 @@ async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let succeeded = compare_random_commands(COMMANDS, |_| {}, || servers.clients());
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses `READONLY`, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests of their own.
+    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests
+    // of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["readonly", "sentinel", "slowlog"]);
+    assert_eq!(Vec::from_iter(missing), ["asking", "cluster", "readonly", "readwrite", "sentinel", "slowlog"]);
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn cluster_gets_the_errors_of_a_single_redis() {
+    let servers = Servers::start().await;
+    let commands = "CLUSTER; CLUSTER INFO; CLUSTER SLOTS; CLUSTER HELP; MULTI; CLUSTER KEYSLOT k; EXEC; \
+        EVAL return(redis.pcall('CLUSTER','NODES')) 0";
+    let [ours, theirs] = servers.clients().map(|mut client| client.pipeline(commands));
+    assert_eq!(ours, theirs);
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ const FORMS: &str = "
     sscan G 0|0|x count 999 [match+P|count+0|count+x|type+set], sadd urn Q Q [Q], spop+urn|spop+urn+2|scard+urn,
     rename|renamenx G G, copy G G [replace|db+D], move G D, expire G S, type|ttl|del G,
     dbsize|randomkey|time|role|readonly|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
-    publish|spublish K V,
+    publish|spublish K V, asking|readwrite,
     wait+0+0|wait+x+0|wait+0+-1|wait+0+x|auth+default+x|nothing+a+b";
 
 /// Commands that never follow a `WATCH`. If they add a member that exists, only the node takes that for a change.

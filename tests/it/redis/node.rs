@@ -134,6 +134,15 @@ async fn a_refusal_undoes_its_command_or_transaction_and_no_other() {
 }
 
 #[tokio::test]
+async fn commands_of_redis_cluster_get_the_error_of_a_server_without_it() {
+    let node = RedisNode::start(&[]).await;
+    for command in ["CLUSTER INFO", "cluster slots", "CLUSTER KEYSLOT k", "ASKING", "READONLY", "READWRITE"] {
+        node.client().expect(command, json!(["-ERR This instance has cluster support disabled"]));
+    }
+    node.client().expect_error("CLUSTER", "wrong number of arguments for 'cluster' command");
+}
+
+#[tokio::test]
 async fn connection_over_the_limit_gets_an_error() {
     let node = RedisNode::start(&[("CAUSEWAY_REDIS_MAX_CONNECTIONS", "16")]).await;
     let mut clients = [(); 16].map(|()| node.client());
