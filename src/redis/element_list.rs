@@ -17,6 +17,19 @@ pub(super) const ELEMENT_BYTES: usize = 16;
 /// A list with room for so many short elements seldom has to grow.
 const USUAL_ELEMENTS: usize = 16;
 
+/// The size of a reply that is no [`ElementList`], as its limit counts it.
+#[derive(Default)]
+pub(super) struct ReplySize(usize);
+
+impl ReplySize {
+    /// Adds elements whose names and values have so many bytes in all. Refuses if the reply is over its limit already.
+    pub(super) fn add(&mut self, turn: &Turn, elements: usize, bytes: usize) -> Result<()> {
+        turn.check_reply(self.0)?;
+        self.0 += elements * ELEMENT_BYTES + bytes;
+        Ok(())
+    }
+}
+
 /// What a list keeps of each element.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Columns {
@@ -72,6 +85,8 @@ pub(super) struct ElementList {
     pub(super) columns: Columns,
     bytes: Vec<u8>,
     offsets: Vec<ElementOffsets>,
+    /// Whether the scores only order the elements, and the reply will lack them.
+    pub(super) hides_scores: bool,
 }
 
 /// The limit of a reply is far below 4 GiB.
@@ -98,7 +113,8 @@ impl ElementOffsets {
 
 impl ElementList {
     pub(super) fn new(columns: Columns) -> Self {
-        Self { columns, bytes: Vec::with_capacity(64 * USUAL_ELEMENTS), offsets: Vec::with_capacity(USUAL_ELEMENTS) }
+        let bytes = Vec::with_capacity(64 * USUAL_ELEMENTS);
+        Self { columns, bytes, offsets: Vec::with_capacity(USUAL_ELEMENTS), hides_scores: false }
     }
 
     pub(super) fn of(
@@ -116,7 +132,14 @@ impl ElementList {
 
     /// Refuses to add to a list that is over the limit of a reply already.
     pub(super) fn push(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<()> {
-        turn.check_reply(self.bytes.len() + self.len() * ELEMENT_BYTES)?;
+        let hidden_bytes = if self.hides_scores { self.len() * size_of::<Score>() } else { 0 };
+        turn.check_reply(self.size() - hidden_bytes)?;
+        self.push_unchecked(name, value);
+        Ok(())
+    }
+
+    /// Adds to a list that is no reply. The caller must bound its [size](Self::size).
+    pub(super) fn push_unchecked(&mut self, name: &[u8], value: &[u8]) {
         let start = self.bytes.len() as u32;
         if self.columns != Columns::Values {
             self.bytes.extend_from_slice(name);
@@ -126,7 +149,11 @@ impl ElementList {
             self.bytes.extend_from_slice(value);
         }
         self.offsets.push(ElementOffsets { name: start, value: middle, end: self.bytes.len() as u32 });
-        Ok(())
+    }
+
+    /// Returns about the memory of the elements.
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len() + self.len() * ELEMENT_BYTES
     }
 
     pub(super) fn len(&self) -> usize {
@@ -137,7 +164,7 @@ impl ElementList {
         self.offsets.iter().map(|element| element.name(&self.bytes))
     }
 
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pub(super) fn pairs(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
         self.offsets.iter().map(|element| (element.name(&self.bytes), element.value(&self.bytes)))
     }
 
@@ -184,12 +211,6 @@ impl ElementList {
 
     pub(super) fn shuffle(&mut self) {
         fastrand::shuffle(&mut self.offsets);
-    }
-
-    /// Keeps at most `count` elements, after the first `offset`.
-    pub(super) fn keep(&mut self, offset: usize, count: usize) {
-        self.offsets.drain(..offset.min(self.len()));
-        self.offsets.truncate(count);
     }
 
     /// Sorts by the bytes of the values, then by name. The bytes of scores have their order.

@@ -117,6 +117,8 @@ pub(super) struct Turn<'a> {
     pub(super) last_step: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(super) deadline: Cell<Option<Instant>>,
+    /// Whether a script runs. The replies of its commands count as its memory.
+    pub(super) runs_script: Cell<bool>,
     /// Has the databases that the running step may use only at the primary.
     pub(super) barred: Cell<OrderedSettings>,
     /// Whether blocking commands stand in this node's queues.
@@ -125,8 +127,17 @@ pub(super) struct Turn<'a> {
 
 impl<'a> Turn<'a> {
     pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits) -> Self {
-        let (last_step, deadline, barred) = Default::default();
-        Self { turns, limits, permits, write_refusal: None, last_step, deadline, barred, queues_waiters: true }
+        Self {
+            turns,
+            limits,
+            permits,
+            write_refusal: None,
+            last_step: Cell::default(),
+            deadline: Cell::default(),
+            runs_script: Cell::default(),
+            barred: Cell::default(),
+            queues_waiters: true,
+        }
     }
 
     /// Checks a database that a command names.
@@ -160,7 +171,17 @@ impl<'a> Turn<'a> {
 
     /// Checks whether a reply that has so many bytes may grow.
     pub(super) fn check_reply(&self, bytes: usize) -> Result<()> {
-        within(bytes, self.limits.result_bytes, "bytes in a reply", RESULT_SETTING)?;
+        let RedisLimits { result_bytes, scripts, .. } = *self.limits;
+        if self.runs_script.get() && scripts.memory_bytes > result_bytes {
+            within(bytes, scripts.memory_bytes, "bytes of memory for a script", "CAUSEWAY_MAX_SCRIPT_BYTES")?;
+        } else {
+            within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
+        }
+        self.hold(bytes)
+    }
+
+    /// Checks whether a command may hold so many bytes in this turn. The caller must bound them.
+    pub(super) fn hold(&self, bytes: usize) -> Result<()> {
         if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(Need::LargeTurn.into()) }
     }
 }

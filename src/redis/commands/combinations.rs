@@ -120,6 +120,7 @@ impl<'a> Combination<'a> {
     fn result(&self, call: &Call) -> Result<ElementList> {
         let as_score = |number| Score::new(number).unwrap_or(Score::ZERO);
         let mut members = DistinctElements::new(Columns::NamesAndScores);
+        members.list.hides_scores = !self.with_scores;
         self.walk(call, |name, score| {
             if let Some(index) = members.insert(call.turn, &name, &as_score(score).to_bytes())? {
                 let earlier = members.list.score(index).get();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping};
+use crate::redis::element_list::{Columns, ElementList, Grouping, ReplySize};
 use crate::redis::error::Result;
 use crate::redis::numbers::double_text;
 use crate::redis::reply::Reply;
@@ -31,11 +31,12 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 
 /// Replies with `reply` of the value of each named element.
 pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
-    let (key, mut replies, mut bytes) = (call.key()?, Vec::new(), 0);
+    let key = call.key()?;
+    let mut replies = Vec::new();
+    let mut size = ReplySize::default();
     for name in call.args.clone() {
-        call.turn.check_reply(bytes)?;
         let value = call.keys.element(&key, kind, name)?;
-        bytes += size_of::<Reply>() + value.as_ref().map_or(0, |value| value.len());
+        size.add(call.turn, 1, value.as_ref().map_or(0, |value| value.len()))?;
         replies.push(reply(value));
     }
     Ok(Reply::Array(replies))

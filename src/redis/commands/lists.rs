@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::blocking::{self, take_first};
 use super::ordered::{self, RangeRemoval, Ranks, take_end};
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, Grouping};
+use crate::redis::element_list::{Columns, ELEMENT_BYTES, Grouping};
 use crate::redis::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::redis::reply::{OK, Reply};
 use crate::types::CollectionType::List;
@@ -123,7 +123,7 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
     let (from, length, mut indexes) = (end_of_sign(rank), call.keys.len(&key, List)?, Vec::new());
     for (nth, found) in (1..).zip(call.keys.search(&key, from, wanted, or_all(searched) as u64)) {
         let (distance, _) = found?;
-        call.turn.check_reply(indexes.len() * size_of::<Reply>())?;
+        call.turn.check_reply(indexes.len() * ELEMENT_BYTES)?;
         let index = if from == End::First { distance } else { length.saturating_sub(distance + 1) };
         indexes.extend((nth >= rank.unsigned_abs()).then_some(index.cast_signed()));
         if indexes.len() == count.map_or(1, or_all) {

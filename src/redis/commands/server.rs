@@ -3,6 +3,7 @@
 
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::redis::call::Call;
+use crate::redis::element_list::ReplySize;
 use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::redis::reply::Reply;
 
@@ -34,13 +35,12 @@ pub(super) fn time(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn command(call: &mut Call) -> Result<Reply> {
-    /// The most memory that the description of a command takes.
-    const DESCRIPTION_BYTES: usize = 4 << 10;
     let subcommand = call.args.next().unwrap_or(b"info");
     if subcommand.eq_ignore_ascii_case(b"getkeys") && call.args.len() >= 2 {
         return getkeys(call);
     }
-    call.turn.check_reply(call.args.len() * DESCRIPTION_BYTES)?;
+    let mut size = ReplySize::default();
+    let mut counted = |reply: Reply| size.add(call.turn, 0, reply.estimated_bytes()).map(|()| reply);
     let named: Vec<_> = match call.args.len() {
         0 => COMMANDS.iter().map(Some).collect(),
         _ => call.args.clone().map(find).collect(),
@@ -48,8 +48,14 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"count", 0) => Ok(COMMANDS.len().into()),
         (b"list", 0) => Ok(Reply::array(COMMANDS.iter().map(|spec| spec.name))),
-        (b"info", _) => Ok(Reply::array(named.into_iter().map(|spec| spec.map(describe)))),
-        (b"docs", _) => Ok(Reply::map(named.into_iter().flatten().map(|spec| (spec.name, document(spec))))),
+        (b"info", _) => {
+            let described = named.into_iter().map(|spec| counted(spec.map(describe).into()));
+            described.collect::<Result<_>>().map(Reply::Array)
+        }
+        (b"docs", _) => {
+            let documented = named.into_iter().flatten().map(|spec| Ok((spec.name.into(), counted(document(spec))?)));
+            documented.collect::<Result<_>>().map(Reply::Map)
+        }
         _ => Err(subcommand_error(call, subcommand)),
     }
 }

@@ -1,18 +1,18 @@
 //! `SORT` and `SORT_RO`. The token must cover each key that a pattern leads to.
 
+mod bounded;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use self::bounded::BoundedSort;
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping};
+use crate::redis::element_list::{Columns, ElementList, Grouping, ReplySize};
 use crate::redis::error::{Result, SYNTAX, error};
 use crate::redis::numbers::lenient_double;
 use crate::redis::reply::Reply;
-use crate::types::CollectionType::{self, Hash, List, Set, SortedSet};
+use crate::types::CollectionType::{Hash, List, Set, SortedSet};
 use crate::types::{DataType, Element, End, Item, KeyspaceError, Score, Span};
-
-/// The memory of a value that `GET` has found, without its bytes.
-const FOUND_BYTES: usize = 64;
 
 #[derive(Default)]
 struct SortOptions<'a> {
@@ -62,32 +62,44 @@ impl<'a> SortOptions<'a> {
         Ok(score.ok_or(error("One or more scores can't be converted into double"))?.to_bytes().into())
     }
 
-    /// Returns the elements within the limit, in their order.
-    fn select(&self, call: &Call, key: &str, kind: CollectionType) -> Result<ElementList> {
-        let text = |element: Element| if kind == List { element.value } else { element.name };
+    /// Passes the elements within the limit to `take`, in their order.
+    fn select(&self, call: &Call, key: &str, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        let kind = match call.keys.outline(key)?.map(|outline| outline.data_type) {
+            None => return Ok(()),
+            Some(DataType::Collection(kind @ (List | Set | SortedSet))) => kind,
+            Some(_) => return Err(KeyspaceError::WrongType.into()),
+        };
         let count = self.count.unwrap_or(usize::MAX);
-        let mut list = ElementList::new(Columns::NamesAndValues);
+        let text = |element: Element| if kind == List { element.value } else { element.name };
         if self.keeps_order && kind != Set {
             let from = if self.is_descending { End::Last } else { End::First };
-            for element in call.keys.span_after(key, &Span::all(kind), from, self.offset as u64)?.take(count) {
-                list.push(call.turn, &text(element?), &[])?;
-            }
-            return Ok(list);
-        }
-        for element in call.keys.elements_in_redis_order(key, kind)? {
-            let element = text(element?);
-            let weight = if self.keeps_order { Vec::new() } else { self.weight(call, &element)? };
-            list.push(call.turn, &element, &weight)?;
+            let elements = call.keys.span_after(key, &Span::all(kind), from, self.offset as u64)?;
+            return elements.take(count).try_for_each(|element| take(&text(element?)));
         }
         // A set has no order to keep, so Redis stores it in the order of the names.
-        if !self.keeps_order || self.target.is_some() {
-            list.sort_by_value();
-            if self.is_descending {
-                list.reverse();
+        let is_sorted = !self.keeps_order || self.target.is_some();
+        let length = call.keys.len(key, kind)? as usize;
+        // An offset beyond the end needs no element. Redis still converts all weights.
+        let wanted = if self.offset < length { self.offset..self.offset.saturating_add(count) } else { 0..0 };
+        if !is_sorted {
+            for (rank, element) in (0..wanted.end).zip(call.keys.elements_in_redis_order(key, kind)?) {
+                let element = text(element?);
+                if wanted.contains(&rank) {
+                    take(&element)?;
+                }
             }
+            return Ok(());
         }
-        list.keep(self.offset, count);
-        Ok(list)
+        let mut sort = BoundedSort::new(self.is_descending, wanted, call.server.options.limits.result_bytes);
+        while !sort.is_done() {
+            for element in call.keys.elements_in_redis_order(key, kind)? {
+                let element = text(element?);
+                let weight = if self.keeps_order { Vec::new() } else { self.weight(call, &element)? };
+                sort.offer(call.turn, &element, &weight)?;
+            }
+            sort.end_pass(&mut take)?;
+        }
+        Ok(())
     }
 }
 
@@ -113,28 +125,25 @@ fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<Arc<[u8
 pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     let key = call.key()?;
     let options = SortOptions::take(call, is_read_only)?;
-    let mut elements = match call.keys.outline(&key)?.map(|outline| outline.data_type) {
-        None => ElementList::new(Columns::Names),
-        Some(DataType::Collection(kind @ (List | Set | SortedSet))) => options.select(call, &key, kind)?,
-        Some(_) => return Err(KeyspaceError::WrongType.into()),
-    };
     if options.gets.is_empty() {
-        elements.columns = Columns::Names;
+        let mut elements = ElementList::new(Columns::Names);
+        options.select(call, &key, |element| elements.push(call.turn, element, &[]))?;
         return match &options.target {
             Some(target) => store(call, target, elements.len(), elements.names()),
             None => Ok(elements.grouped(Grouping::Flat)),
         };
     }
-    let (mut values, mut bytes) = (Vec::new(), 0);
-    for element in elements.names() {
+    let mut values = Vec::new();
+    let mut size = ReplySize::default();
+    options.select(call, &key, |element| {
         for pattern in &options.gets {
-            call.turn.check_reply(bytes)?;
             call.keys.step(pattern.len())?;
             let value = look_up(call, pattern, element)?;
-            bytes += FOUND_BYTES + value.as_deref().map_or(0, <[u8]>::len);
+            size.add(call.turn, 1, value.as_deref().map_or(0, <[u8]>::len))?;
             values.push(value);
         }
-    }
+        Ok(())
+    })?;
     match &options.target {
         Some(target) => store(call, target, values.len(), values.iter().map(|it| it.as_deref().unwrap_or_default())),
         None => Ok(Reply::array(values)),

@@ -34,12 +34,14 @@ pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_re
     let counters = script.incremented.among(call.args.clone().take(keys));
     let memory_bytes = call.turn.take_script_memory();
     let outer_deadline = call.turn.deadline.replace(Some(deadline));
+    call.turn.runs_script.set(true);
     let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
     interpreter.put_back();
     (call.session.database, call.session.resp) = (database, resp);
     call.turn.deadline.set(outer_deadline);
+    call.turn.runs_script.set(false);
     let reason = match (refusal, stop, result) {
         (Some(refusal), ..) if refusal.reach == Reach::Deadline => StopReason::Time,
         (Some(refusal), ..) => return Err(refusal),

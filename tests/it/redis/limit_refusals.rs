@@ -68,6 +68,93 @@ async fn results_pass_up_to_their_limit() {
     client.expect("FLUSHDB; DBSIZE", json!(["+OK", 0]));
 }
 
+const LEAST_RESULT: (&str, &str) = (RESULT, "65536");
+
+/// Sends a command for each hundred of the numbers below `count`, so that each write is within the least limit.
+fn fill_slowly(client: &mut Client, command: &str, count: usize, item: impl Fn(usize) -> String) {
+    for numbers in Vec::from_iter(0..count).chunks(100) {
+        client.call(&format!("{command} {}", Vec::from_iter(numbers.iter().map(|number| item(*number))).join(" ")));
+    }
+}
+
+#[tokio::test]
+async fn sort_counts_its_reply_and_not_its_elements_or_weights() {
+    const COUNT: usize = 9_000;
+    let node = RedisNode::start(&[LEAST_RESULT]).await;
+    let mut client = node.client();
+    // More equal elements than one pass holds lie between different ones.
+    let number = |index: usize| if index.is_multiple_of(2) { 4_000 } else { index * 7_919 % COUNT };
+    fill_slowly(&mut client, "RPUSH l", COUNT, |index| number(index).to_string());
+    let mut sorted = Vec::from_iter((0..COUNT).map(number));
+    sorted.sort_unstable();
+    let mut sorted = Vec::from_iter(sorted.iter().map(usize::to_string));
+    for direction in ["ASC", "DESC"] {
+        for (offset, count) in [(0, 0), (0, 3), (1_500, 3_000), (4_400, 3_000), (COUNT - 2, 9), (COUNT, 1)] {
+            let reply = strings(&client.call(&format!("SORT l {direction} LIMIT {offset} {count}")));
+            assert!(reply == sorted[offset..COUNT.min(offset + count)], "{direction} {offset} {count}");
+        }
+        sorted.reverse();
+    }
+    client.expect("SORT l LIMIT 8998 2 STORE d; LRANGE d 0 -1", json!([2, sorted[COUNT - 2..]]));
+    client.expect_error("SORT l", RESULT);
+    assert_eq!(client.call("SORT l LIMIT 0 4097 GET none:*").as_array().unwrap().len(), 4_097);
+    client.expect_error("SORT l LIMIT 0 4098 GET none:*", RESULT);
+
+    fill_slowly(&mut client, "SADD s", COUNT, |index| format!("m{index:04}"));
+    client.expect("SORT s BY nosort LIMIT 8000 2", json!([["m8000", "m8001"]]));
+    for (member, letter) in [(1, "c"), (2, "a"), (3, "d"), (4, "b")] {
+        client.call(&format!("SADD few {member}; SET weight:{member} {}", letter.repeat(60_000)));
+    }
+    client.expect("SORT few BY weight:* ALPHA", json!([["2", "4", "1", "3"]]));
+}
+
+/// Each reply is the longest that the limit admits: 16 bytes for an element, and its names and values.
+#[tokio::test]
+async fn replies_count_only_what_they_show() {
+    let node = RedisNode::start(&[LEAST_RESULT]).await;
+    let mut client = node.client();
+    let mut expect_longest =
+        |prepare: &dyn Fn(&mut Client, usize), command: &dyn Fn(usize) -> String, row_bytes: usize| {
+            let most = 65_536 / row_bytes + 1;
+            prepare(&mut client, most);
+            assert_eq!(client.call(&command(most)).as_array().unwrap().len(), most, "{:.40}", command(most));
+            client.expect_error(&command(most + 1), RESULT);
+        };
+    let push = |client: &mut Client, most| fill_slowly(client, "RPUSH l", most + 1, |_| "v".into());
+    expect_longest(&push, &|count| format!("LPOS l v COUNT {count}"), 16);
+    for command in ["SMISMEMBER", "HMGET", "ZMSCORE"] {
+        expect_longest(&|_, _| {}, &|count| format!("{command} none{}", " m".repeat(count)), 16);
+    }
+    let add = |client: &mut Client, most| {
+        fill_slowly(client, "ZADD z", most, |index| format!("{index} {index:04}"));
+        client.call("ZADD other 1 more");
+    };
+    let union = |count| if count * 20 <= 65_536 + 20 { "ZUNION 1 z".into() } else { "ZUNION 2 z other".into() };
+    expect_longest(&add, &union, 16 + 4);
+    let deliver = |client: &mut Client, most: usize| {
+        client.call("XGROUP CREATE x g 0 MKSTREAM");
+        for _ in 0..=most / 10 {
+            client.call(&format!("{}XREADGROUP GROUP g c STREAMS x >", "XADD x * f v; ".repeat(10)));
+        }
+    };
+    expect_longest(&deliver, &|count| format!("XPENDING x g - + {count}"), 4 * 16 + 1);
+    client.call("XINFO STREAM x FULL COUNT 500");
+    assert_eq!(client.call(&format!("COMMAND INFO{}", " get".repeat(100))).as_array().unwrap().len(), 100);
+    client.expect_error(&format!("COMMAND INFO{}", " get".repeat(1_000)), RESULT);
+}
+
+#[tokio::test]
+async fn replies_inside_a_script_count_as_its_memory() {
+    let node = RedisNode::start(&[LEAST_RESULT, ("CAUSEWAY_MAX_SCRIPT_BYTES", "1048576")]).await;
+    let mut client = node.client();
+    for _ in 0..20 {
+        client.call(&format!("RPUSH l {}", "v".repeat(60_000)));
+    }
+    assert_eq!(client.script("return #redis.call('LRANGE', 'l', 0, 4)"), 5);
+    assert_error(&client.script("return #redis.call('LRANGE', 'l', 0, -1)"), "CAUSEWAY_MAX_SCRIPT_BYTES");
+    client.expect_error("MULTI; EVAL return(1) 0; LRANGE l 0 4; EXEC", RESULT);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes 140 MB"]
 async fn push_follows_a_raised_limit_and_a_peer_without_it_gets_a_state_transfer() {

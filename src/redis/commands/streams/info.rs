@@ -2,9 +2,10 @@
 
 use super::entries::BLOCK_ENTRIES;
 use super::pending::{PendingCounts, idle_ms};
-use super::{RowBudget, entries_reply, exists, group_of_stream, help, misused_subcommand};
+use super::{entries_reply, exists, group_of_stream, help, misused_subcommand};
 use crate::redis::call::Call;
 use crate::redis::commands::server::subcommand_error;
+use crate::redis::element_list::ReplySize;
 use crate::redis::error::{NO_SUCH_KEY, Result};
 use crate::redis::reply::Reply;
 use crate::types::{ConsumerGroup, End, GroupLag, GroupName, KeyspaceError, StreamId, StreamSummary};
@@ -29,7 +30,7 @@ pub(in crate::redis::commands) fn xinfo(call: &mut Call) -> Result<Reply> {
     let listed = if topic == b"stream" { take_full(call, subcommand)? } else { None };
     let group = call.args.next().map(|name| GroupName { key, name });
     let mut report =
-        StreamReport { call, key, stream: call.keys.stream_summary(key)?, listed, budget: RowBudget::default() };
+        StreamReport { call, key, stream: call.keys.stream_summary(key)?, listed, size: ReplySize::default() };
     match group {
         Some(at) => group_of_stream(call, at).and_then(|_| report.consumers(at)),
         None if topic == b"groups" => report.groups(),
@@ -60,7 +61,7 @@ struct StreamReport<'r, 'a, 'k> {
     stream: StreamSummary,
     /// With `FULL`, the most entries in each list.
     listed: Option<usize>,
-    budget: RowBudget,
+    size: ReplySize,
 }
 
 impl StreamReport<'_, '_, '_> {
@@ -96,7 +97,6 @@ impl StreamReport<'_, '_, '_> {
         let mut rows = Vec::new();
         for group in self.call.keys.groups(self.key)? {
             let (name, group) = group?;
-            self.budget.take(self.call, &name)?;
             rows.push(self.group(GroupName { key: self.key, name: &name }, &group)?);
         }
         Ok(Reply::Array(rows))
@@ -120,6 +120,7 @@ impl StreamReport<'_, '_, '_> {
             fields.push(("pending", self.pending(at, None, most)?));
             fields.push(("consumers", self.consumers(at)?));
         }
+        self.size.add(self.call.turn, 2 * fields.len(), at.name.len())?;
         Ok(Reply::map(fields))
     }
 
@@ -128,7 +129,6 @@ impl StreamReport<'_, '_, '_> {
         let mut rows = Vec::new();
         for consumer in self.call.keys.consumers(at)? {
             let (name, seen_ms) = consumer?;
-            self.budget.take(self.call, &name)?;
             let pending = counts.get(&*name).copied().unwrap_or(0).into();
             let mut fields: InfoFields = vec![("name", name.clone().into())];
             match self.listed {
@@ -139,6 +139,7 @@ impl StreamReport<'_, '_, '_> {
                     ("pending", self.pending(at, Some(&name), most)?),
                 ]),
             }
+            self.size.add(self.call.turn, 2 * fields.len(), name.len())?;
             rows.push(Reply::map(fields));
         }
         Ok(Reply::Array(rows))
@@ -148,10 +149,10 @@ impl StreamReport<'_, '_, '_> {
         let mut rows = Vec::new();
         for pending in self.call.keys.pending_entries(at, consumer, StreamId::ZERO..=StreamId::MAX)?.take(most) {
             let (id, pending) = pending?;
-            self.budget.take(self.call, &pending.consumer)?;
             let mut row = vec![Reply::from(id)];
             row.extend(consumer.is_none().then(|| pending.consumer[..].into()));
             row.extend([pending.delivered_ms, pending.deliveries].map(|number| number.cast_signed().into()));
+            self.size.add(self.call.turn, row.len(), if consumer.is_none() { pending.consumer.len() } else { 0 })?;
             rows.push(Reply::Array(row));
         }
         Ok(Reply::Array(rows))

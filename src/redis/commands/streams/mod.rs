@@ -18,8 +18,6 @@ use crate::types::key_name::name_of;
 use crate::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
 
 const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
-/// About the memory of a pending entry, a consumer or a group in a reply, besides its name.
-const ROW_BYTES: usize = 256;
 
 fn id_part(text: &[u8]) -> Result<u64> {
     str::from_utf8(text).ok().and_then(|text| text.trim_ascii_start().parse().ok()).ok_or(INVALID_ID)
@@ -113,16 +111,4 @@ fn part_records(call: &Call) -> usize {
     const RECORD_BYTES: usize = 512;
     let limits = &call.server.options.limits;
     if call.transaction.is_some() { usize::MAX } else { limits.part_bytes().div_ceil(RECORD_BYTES) }
-}
-
-/// The size of a reply that has a row for each of many things.
-#[derive(Default)]
-struct RowBudget(usize);
-
-impl RowBudget {
-    fn take(&mut self, call: &Call, name: &[u8]) -> Result<()> {
-        call.turn.check_reply(self.0)?;
-        self.0 += ROW_BYTES + name.len();
-        Ok(())
-    }
 }

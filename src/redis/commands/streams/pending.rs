@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{RowBudget, group_of_key, parse_id, range_end, range_start, take_count, take_ids};
+use super::{group_of_key, parse_id, range_end, range_start, take_count, take_ids};
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList};
+use crate::redis::element_list::{Columns, ElementList, ReplySize};
 use crate::redis::error::{Result, SYNTAX, error, shown};
 use crate::redis::numbers::integer;
 use crate::redis::reply::Reply;
@@ -49,20 +49,16 @@ pub(in crate::redis::commands) fn xpending(call: &mut Call) -> Result<Reply> {
     let consumer = call.args.next();
     group_of_key(call, at, "")?;
     let mut rows = Vec::new();
-    let mut budget = RowBudget::default();
+    let mut size = ReplySize::default();
     let mut all = call.keys.pending_entries(at, consumer, ids)?;
     while rows.len() < count
         && let Some((id, PendingEntry { consumer, delivered_ms, deliveries, .. })) = all.next().transpose()?
     {
         let idle_ms = idle_ms(call, delivered_ms);
         if idle_ms >= min_idle_ms {
-            budget.take(call, &consumer)?;
-            rows.push(Reply::Array(vec![
-                id.into(),
-                consumer[..].into(),
-                idle_ms.into(),
-                deliveries.cast_signed().into(),
-            ]));
+            let row = vec![id.into(), consumer[..].into(), idle_ms.into(), deliveries.cast_signed().into()];
+            size.add(call.turn, row.len(), consumer.len())?;
+            rows.push(Reply::Array(row));
         }
     }
     Ok(Reply::Array(rows))
@@ -79,11 +75,11 @@ impl PendingCounts {
     /// Reads all pending entries of a group.
     pub(super) fn of(call: &Call, at: GroupName) -> Result<Self> {
         let mut counts = Self::default();
-        let mut budget = RowBudget::default();
+        let mut size = ReplySize::default();
         for pending in call.keys.pending_entries(at, None, StreamId::ZERO..=StreamId::MAX)? {
             let (id, pending) = pending?;
             if !counts.by_consumer.contains_key(&*pending.consumer) {
-                budget.take(call, &pending.consumer)?;
+                size.add(call.turn, 2, pending.consumer.len())?;
             }
             counts.first.get_or_insert(id);
             counts.last = Some(id);

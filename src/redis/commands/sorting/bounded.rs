@@ -1,0 +1,126 @@
+//! Sorts more elements than its memory holds. Each *pass* reads all elements, and keeps the first of those that no earlier
+//! pass has kept. One pass is enough if the elements up to the last wanted rank fit.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList};
+use crate::redis::error::Result;
+use crate::redis::turn::Turn;
+
+/// A pass collects at least so many elements before it drops some.
+const MIN_COLLECTED: usize = 1_024;
+
+/// A place in the order. A list may have many equal elements there.
+struct SortBound {
+    name: Vec<u8>,
+    weight: Vec<u8>,
+}
+
+pub(super) struct BoundedSort {
+    is_descending: bool,
+    wanted: Range<usize>,
+    max_bytes: usize,
+    /// The elements of this pass, with their weights as values.
+    kept: ElementList,
+    /// The rank of the first element of this pass.
+    rank: usize,
+    /// The last element of the earlier passes.
+    start: Option<SortBound>,
+    /// How many elements equal to `start` the earlier passes have kept, and how many this pass has met.
+    kept_at_start: usize,
+    met_at_start: usize,
+    /// Set once this pass has dropped elements. It takes only those before this one.
+    end: Option<SortBound>,
+    is_done: bool,
+}
+
+impl BoundedSort {
+    /// Finds the elements with the `wanted` ranks. Holds about `max_bytes`, and one element more.
+    pub(super) fn new(is_descending: bool, wanted: Range<usize>, max_bytes: usize) -> Self {
+        Self {
+            is_descending,
+            wanted,
+            max_bytes,
+            kept: ElementList::new(Columns::NamesAndValues),
+            rank: 0,
+            start: None,
+            kept_at_start: 0,
+            met_at_start: 0,
+            end: None,
+            is_done: false,
+        }
+    }
+
+    /// If not, the caller must offer all elements, and then end the pass.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    pub(super) fn offer(&mut self, turn: &Turn, name: &[u8], weight: &[u8]) -> Result<()> {
+        let compare = |bound: &SortBound| {
+            let order = (weight, name).cmp(&(&bound.weight, &bound.name));
+            if self.is_descending { order.reverse() } else { order }
+        };
+        let to_start = self.start.as_ref().map_or(Ordering::Greater, compare);
+        let to_end = self.end.as_ref().map_or(Ordering::Less, compare);
+        self.met_at_start += usize::from(to_start.is_eq());
+        let was_kept = to_start.is_lt() || (to_start.is_eq() && self.met_at_start <= self.kept_at_start);
+        if was_kept || to_end.is_ge() {
+            return Ok(());
+        }
+        turn.hold(self.kept.size())?;
+        self.kept.push_unchecked(name, weight);
+        let needed = self.wanted.end - self.rank;
+        if self.kept.size() > self.max_bytes || self.kept.len() / 2 > needed.max(MIN_COLLECTED) {
+            self.drop_last_elements(needed);
+        }
+        Ok(())
+    }
+
+    /// Keeps the first element, and others up to `needed` elements or half of the memory.
+    fn drop_last_elements(&mut self, needed: usize) {
+        self.sort();
+        let mut first = ElementList::new(Columns::NamesAndValues);
+        for (name, weight) in self.kept.pairs() {
+            let size = first.size() + ELEMENT_BYTES + name.len() + weight.len();
+            if first.len() > 0 && (first.len() >= needed || size > self.max_bytes / 2) {
+                break;
+            }
+            first.push_unchecked(name, weight);
+        }
+        self.end = last_of(&first);
+        self.kept = first;
+    }
+
+    fn sort(&mut self) {
+        self.kept.sort_by_value();
+        if self.is_descending {
+            self.kept.reverse();
+        }
+    }
+
+    /// Passes the wanted elements of this pass to `take`, in their order.
+    pub(super) fn end_pass(&mut self, take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        self.sort();
+        let kept = std::mem::replace(&mut self.kept, ElementList::new(Columns::NamesAndValues));
+        let skipped = self.wanted.start.saturating_sub(self.rank);
+        kept.names().take(self.wanted.end - self.rank).skip(skipped).try_for_each(take)?;
+        self.rank += kept.len();
+        let has_dropped = self.end.take().is_some();
+        self.is_done = !has_dropped || self.rank >= self.wanted.end;
+
+        let last = kept.pairs().next_back();
+        if self.start.as_ref().map(|start| (&start.name[..], &start.weight[..])) != last {
+            self.start = last_of(&kept);
+            self.kept_at_start = 0;
+        }
+        self.kept_at_start += kept.pairs().rev().take_while(|pair| Some(*pair) == last).count();
+        self.met_at_start = 0;
+        Ok(())
+    }
+}
+
+fn last_of(list: &ElementList) -> Option<SortBound> {
+    list.pairs().next_back().map(|(name, weight)| SortBound { name: name.into(), weight: weight.into() })
+}
