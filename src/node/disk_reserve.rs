@@ -2,16 +2,24 @@
 //! staged, because a commit that finds no space makes the node read-only. What helps to free space may use a part of the
 //! reserve: see [`Spender`].
 //!
+//! Programs that delete also publish, rename, and write in the same script. Such a write is *exempt*: it may use the part
+//! for deletes, except for the last of it. All exempt writes together may add only a sixteenth of the reserve as new data
+//! until the disk has room again, so they don't use up the parts of the peers.
+//!
 //! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each
 //! other. Bytes that were admitted since then are subtracted from its answer.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use crate::replica::{DiskShortage, Write};
+use crate::replica::{DiskShortage, Op, Write};
 
 /// The most that deletes leave to flushes and compactions.
 const MAX_LAST_PART_BYTES: u64 = 256 << 20;
+
+/// About what a key takes on the disk besides its name and value.
+const RECORD_BYTES: usize = 128;
 
 /// How long the disk's answer is used, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 200;
@@ -63,6 +71,50 @@ impl Spender {
     }
 }
 
+/// How the commands of a transaction can make the data grow. The greatest of them counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Growth {
+    /// They only remove, move or publish.
+    #[default]
+    None,
+    /// A script adds after it has removed.
+    AfterRemoval,
+    Any,
+}
+
+/// The space that a write or a push needs.
+#[derive(Clone, Copy)]
+pub(super) struct SpaceDemand {
+    bytes: usize,
+    spender: Spender,
+    /// Set if it is exempt: the bytes of new data that stay after the log is trimmed.
+    exempt_growth: Option<usize>,
+}
+
+impl SpaceDemand {
+    pub(super) fn of_write(write: &Write, growth: Growth, bytes: usize) -> Self {
+        let only_touches = write.messages.is_empty() && write.entries.iter().all(|(_, change)| change.is_touch());
+        let adding = write.entries.iter().filter(|(_, change)| !change.only_removes() && !change.is_touch());
+        let exempt_growth = match growth {
+            _ if only_touches => None,
+            Growth::None => Some(0),
+            Growth::AfterRemoval => Some(adding.map(|(key, change)| RECORD_BYTES + key.len() + change.size()).sum()),
+            Growth::Any => None,
+        };
+        Self { bytes, spender: Spender::of_write(write), exempt_growth }
+    }
+
+    /// A peer's exempt write must not hold up the deletes after it. An op does not name its commands, so its effect decides.
+    pub(super) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
+        if ops.iter().all(|op| op.only_removes_or_touches()) {
+            return Self { bytes, spender: Spender::Delete, exempt_growth: None };
+        }
+        let is_exempt = ops.iter().all(|op| op.removes() || op.adding_entries().next().is_none());
+        let growth = || ops.iter().flat_map(|op| op.adding_entries()).map(|entry| RECORD_BYTES + entry.size()).sum();
+        Self { bytes, spender: Spender::PeerWrite, exempt_growth: is_exempt.then(growth) }
+    }
+}
+
 /// The free space of a disk, and how much of it must stay free.
 pub(super) struct DiskReserve {
     min_free: u64,
@@ -75,6 +127,8 @@ pub(super) struct DiskReserve {
     free: AtomicU64,
     /// The free bytes that the largest refused write of a client needed; 0 once they were there.
     needed: AtomicU64,
+    /// The bytes of new data that exempt writes have added since the disk last had room.
+    exempt_bytes: AtomicU64,
     /// Whether a peer's write or state was refused, and none was taken since.
     refuses_peers: AtomicBool,
     /// Whether the last shortage was [`DiskShortage::PeerOps`], and no state was installed since.
@@ -91,6 +145,7 @@ impl DiskReserve {
             next_check: AtomicU64::new(0),
             free: AtomicU64::new(0),
             needed: AtomicU64::new(0),
+            exempt_bytes: AtomicU64::new(0),
             refuses_peers: AtomicBool::new(false),
             asks_for_state: AtomicBool::new(false),
         };
@@ -105,17 +160,24 @@ impl DiskReserve {
     }
 
     pub(super) fn take(&self, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
+        self.take_for(SpaceDemand { bytes, spender, exempt_growth: None })
+    }
+
+    pub(super) fn take_for(&self, demand: SpaceDemand) -> Result<(), DiskReserveReached> {
         if self.min_free == 0 {
             return Ok(());
         }
-        self.take_at(self.started.elapsed().as_millis() as u64, bytes, spender)
+        self.take_for_at(self.started.elapsed().as_millis() as u64, demand)
     }
 
-    fn take_at(&self, now: u64, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
+    fn take_for_at(&self, now: u64, demand: SpaceDemand) -> Result<(), DiskReserveReached> {
         self.check(now);
+        let SpaceDemand { bytes, spender, exempt_growth } = demand;
         let (bytes, min_free) = (bytes as u64, spender.must_leave(self.min_free));
-        let left = |free: u64| free.checked_sub(bytes).filter(|left| *left >= min_free);
-        let taken = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
+        let taken = self.subtract(bytes, min_free).or_else(|free| match exempt_growth {
+            Some(growth) if self.take_exempt(bytes, growth as u64) => Ok(()),
+            _ => Err(free),
+        });
         match (spender, taken.is_err()) {
             (Spender::ClientWrite, true) => _ = self.needed.fetch_max(min_free + bytes, Ordering::Relaxed),
             (Spender::PeerWrite, is_refused) | (Spender::PeerState, is_refused @ true) => {
@@ -123,7 +185,23 @@ impl DiskReserve {
             }
             _ => {}
         }
-        taken.map(drop).map_err(|free| DiskReserveReached { free, min_free })
+        taken.map_err(|free| DiskReserveReached { free, min_free })
+    }
+
+    /// Fails with the free bytes if fewer than `min_free` would be left.
+    fn subtract(&self, bytes: u64, min_free: u64) -> Result<(), u64> {
+        let left = |free: u64| free.checked_sub(bytes).filter(|left| *left >= min_free);
+        self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
+    }
+
+    /// Returns whether an exempt write has room. Threads that ask at once may pass the limit of growth by one write each.
+    fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
+        let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
+        let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();
+        if is_taken {
+            self.exempt_bytes.fetch_add(growth, Ordering::Relaxed);
+        }
+        is_taken
     }
 
     /// Whether the last ops of a peer had no room.
@@ -161,17 +239,29 @@ impl DiskReserve {
         let next = now + CHECK_INTERVAL_MS;
         let is_mine = || self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
         if due <= now && is_mine() {
-            self.free.store((self.ask)(), Ordering::Relaxed);
+            let free = (self.ask)();
+            self.free.store(free, Ordering::Relaxed);
+            if free >= self.min_free {
+                self.exempt_bytes.store(0, Ordering::Relaxed);
+            }
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::Spender::{ClientWrite, Delete, PeerState, PeerWrite, Touch};
     use super::*;
+
+    impl DiskReserve {
+        fn take_at(&self, now: u64, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
+            self.take_for_at(now, SpaceDemand { bytes, spender, exempt_growth: None })
+        }
+
+        fn takes_exempt(&self, now: u64, bytes: usize, growth: usize) -> bool {
+            self.take_for_at(now, SpaceDemand { bytes, spender: ClientWrite, exempt_growth: Some(growth) }).is_ok()
+        }
+    }
 
     /// A reserve of 100 bytes, the disk's answer, and how often the disk was asked.
     fn reserve(free: u64) -> (DiskReserve, Arc<AtomicU64>, Arc<AtomicU64>) {
@@ -204,6 +294,27 @@ mod tests {
         for (spender, bytes, min_free) in parts {
             assert_eq!(reserve.take_at(1, bytes, spender), Ok(()));
             assert_eq!(reserve.take_at(1, 1, spender), Err(DiskReserveReached { free: min_free, min_free }));
+        }
+    }
+
+    #[test]
+    fn exempt_writes_leave_room_for_deletes() {
+        let (reserve, ..) = reserve(99);
+        assert!(reserve.takes_exempt(1, 62, 0));
+        assert!(!reserve.takes_exempt(1, 1, 0));
+        assert_eq!(reserve.take_at(1, 12, Delete), Ok(()));
+    }
+
+    #[test]
+    fn exempt_writes_add_a_sixteenth_until_the_disk_has_room_again() {
+        let (reserve, free, _) = reserve(110);
+        assert!(reserve.takes_exempt(1, 10, 10), "it does not use the reserve");
+        assert!(reserve.takes_exempt(1, 6, 6));
+        assert!(!reserve.takes_exempt(1, 1, 1));
+        assert!(reserve.takes_exempt(1, 1, 0));
+        for (check, bytes) in [(1, 99), (2, 100)] {
+            free.store(bytes, Ordering::Relaxed);
+            assert_eq!(reserve.takes_exempt(check * CHECK_INTERVAL_MS, 6, 6), bytes == 100);
         }
     }
 

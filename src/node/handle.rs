@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::admission::{Admission, Overloaded, Permit};
 use super::catch_up::CatchUp;
 use super::command::{AdmittedRequest, Command, WriteReply};
-use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
+use super::disk_reserve::{DiskReserve, DiskReserveReached, SpaceDemand, Spender};
 use super::draining::{Draining, WriteGate};
 use super::history::History;
 use super::inbox::Inbox;
@@ -165,8 +165,7 @@ impl NodeHandle {
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.
         if !push.ops.is_empty() {
-            let adds_nothing = push.ops.iter().all(|op| op.only_removes_or_touches());
-            self.take_disk_space(bytes, if adds_nothing { Spender::Delete } else { Spender::PeerWrite })?;
+            self.shared.disk_reserve.take_for(SpaceDemand::of_ops(&push.ops, bytes))?;
         }
         let (reply, outcome) = ReplySender::here();
         let waiting = AdmittedRequest { reply, permit, under_way: None };

@@ -113,7 +113,8 @@ async fn large_write_is_staged_during_a_commit() {
 #[tokio::test]
 async fn a_panic_of_one_writer_ends_the_node() {
     let mut running = start_on(Arc::default(), ROOMY);
-    let decide = |_: &KeyReader<'_>| -> Result<((), _), Box<dyn std::error::Error + Send + Sync>> { panic!("a bug") };
+    let decide =
+        |_: &KeyReader<'_>| -> Result<((), Write), Box<dyn std::error::Error + Send + Sync>> { panic!("a bug") };
     assert!(running.handle.transact(1, None, decide).await.is_err());
     assert!((&mut running.ended).await.is_err());
     running.handle.ended().await;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::admission::Permit;
 use super::command::Command;
-use super::disk_reserve::Spender;
+use super::disk_reserve::{Growth, SpaceDemand};
 use super::handle::{NodeHandle, SubmitError};
 use crate::causality::{Dot, WallMs};
 use crate::replica::{StagedState, TraceContext, Write, WriteError};
@@ -21,6 +21,18 @@ use crate::types::{Key, KeyStates, OpSettings};
 /// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
 pub(super) type Transaction =
     Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
+
+/// What a transaction has decided to write.
+pub struct TransactionWrite {
+    pub write: Write,
+    pub growth: Growth,
+}
+
+impl From<Write> for TransactionWrite {
+    fn from(write: Write) -> Self {
+        Self { write, growth: Growth::Any }
+    }
+}
 
 /// The op of a transaction.
 #[derive(Clone, Copy, Debug)]
@@ -84,14 +96,15 @@ impl NodeHandle {
     /// Runs `decide` and makes its write, with `trace`, as one op; all other writes wait meanwhile. `bytes` is its expected size:
     /// the transaction waits for a permit of that size, and is [`Overloaded`](super::Overloaded) only if it needs more.
     /// Returns once the op, and all that `decide` could read, is durable. An empty write has no op.
-    pub async fn transact<T, E>(
+    pub async fn transact<T, W, E>(
         &self,
         bytes: usize,
         trace: Option<TraceContext>,
-        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, Write), E> + Send + 'static,
+        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, W), E> + Send + 'static,
     ) -> Result<(T, Option<TransactionOp>), E>
     where
         T: Send + 'static,
+        W: Into<TransactionWrite>,
         E: From<SubmitError> + From<StorageError> + Send + 'static,
     {
         let (decided, mut decision) = oneshot::channel();
@@ -103,7 +116,8 @@ impl NodeHandle {
                 let reader =
                     KeyReader { staged: Some(staged), ..KeyReader::new(node.snapshot()?, staged.cluster_time) };
                 let (result, decided) = decide(&reader)?;
-                node.admit(&decided, bytes, permit)?;
+                let TransactionWrite { write: decided, growth } = decided.into();
+                node.admit(&decided, growth, bytes, permit)?;
                 write = (!decided.is_empty()).then_some(Write { trace, ..decided });
                 Ok(result)
             };
@@ -127,13 +141,13 @@ impl NodeHandle {
     }
 
     /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.
-    fn admit(&self, write: &Write, expected: usize, permit: &mut Permit) -> Result<(), SubmitError> {
+    fn admit(&self, write: &Write, growth: Growth, expected: usize, permit: &mut Permit) -> Result<(), SubmitError> {
         self.check_peers_can_read(write)?;
         let bytes = write.size();
         if bytes > expected {
             permit.grow(bytes - expected)?;
         }
-        Ok(self.take_disk_space(bytes, Spender::of_write(write))?)
+        Ok(self.shared.disk_reserve.take_for(SpaceDemand::of_write(write, growth, bytes))?)
     }
 
     async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {

@@ -16,7 +16,7 @@ use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::turn::{SHORT_STEPS, Turn, TurnPermits};
 use crate::causality::Dot;
-use crate::node::{KeyReader, OrderedSettings};
+use crate::node::{Growth, KeyReader, OrderedSettings, TransactionWrite};
 use crate::replica::Write;
 use crate::types::key_name::database_of;
 use crate::types::{KeyStates, Keyspace};
@@ -123,16 +123,16 @@ impl CommandBatch {
     pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun, Setback> {
         let node = &self.server.node;
         let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
-        let (result, write) = self.run(&reader)?;
+        let (result, TransactionWrite { write, .. }) = self.run(&reader)?;
         // Nothing would make this write, so it must not be acknowledged.
         if write.is_empty() { Ok(result) } else { Err(bug().into()) }
     }
 
-    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, Write), Setback> {
+    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, TransactionWrite), Setback> {
         reader.with_records(|records| self.run_on(reader, records))
     }
 
-    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, Write), Setback> {
+    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, TransactionWrite), Setback> {
         let Self { server, steps, range, session, reply_memory, permits, write_refusal, is_ordered, may_take_parts } =
             self;
         let limits = &server.options.limits;
@@ -165,6 +165,7 @@ impl CommandBatch {
         let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
         write.is_ordered =
             is_ordered && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
+        let write = TransactionWrite { write, growth: turn.growth.get() };
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
         Ok((BatchRun { result, permits, last_step }, write))
     }
@@ -269,6 +270,9 @@ impl StepRunner<'_> {
         let Self { server, session, keys, reader, replies, reply_memory, stats, turn, .. } = self;
         let mut args = raw.words();
         args.next();
+        if spec.adds() {
+            turn.note_growth(Growth::Any);
+        }
         stats.begin(spec, keys);
         let result = spec.call(&mut Call {
             name: spec.name,

@@ -20,7 +20,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::error::{CommandError, Need, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
-use crate::node::OrderedSettings;
+use crate::node::{Growth, OrderedSettings};
 use crate::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 
 /// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
@@ -119,6 +119,8 @@ pub(super) struct Turn<'a> {
     pub(super) deadline: Cell<Option<Instant>>,
     /// Whether a script runs. The replies of its commands count as its memory.
     pub(super) runs_script: Cell<bool>,
+    /// That of the commands so far.
+    pub(super) growth: Cell<Growth>,
     /// Has the databases that the running step may use only at the primary.
     pub(super) barred: Cell<OrderedSettings>,
     /// Whether blocking commands stand in this node's queues.
@@ -135,6 +137,7 @@ impl<'a> Turn<'a> {
             last_step: Cell::default(),
             deadline: Cell::default(),
             runs_script: Cell::default(),
+            growth: Cell::default(),
             barred: Cell::default(),
             queues_waiters: true,
         }
@@ -143,6 +146,10 @@ impl<'a> Turn<'a> {
     /// Checks a database that a command names.
     pub(super) fn enter(&self, database: usize) -> Result<()> {
         if self.barred.get().has(database) { Err(Need::Primary.into()) } else { Ok(()) }
+    }
+
+    pub(super) fn note_growth(&self, growth: Growth) {
+        self.growth.set(self.growth.get().max(growth));
     }
 
     pub(super) fn is_long(&self) -> bool {

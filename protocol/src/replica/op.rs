@@ -93,6 +93,11 @@ impl Op {
 
     /// Whether the op only deletes keys or elements, or changes expiries.
     pub fn only_removes_or_touches(&self) -> bool {
+        self.publication.is_none() && self.adding_entries().next().is_none()
+    }
+
+    /// Iterates over the entries that do more than delete or change an expiry.
+    pub fn adding_entries(&self) -> impl Iterator<Item = &Entry> {
         // A delete of elements also writes the head of their collection.
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
@@ -100,8 +105,13 @@ impl Op {
                 && entry.elements.iter().all(ElementEntry::is_removal)
         };
         let touches = |entry: &Entry| entry.value.as_ref().is_none_or(Value::is_renewal);
-        self.publication.is_none()
-            && self.entries.iter().all(|entry| entry.is_delete() || touches(entry) || removes_elements(entry))
+        self.entries.iter().filter(move |entry| !(entry.is_delete() || touches(entry) || removes_elements(entry)))
+    }
+
+    /// Whether the op deletes a key or an element, whatever else it does.
+    pub fn removes(&self) -> bool {
+        let removes = |entry: &Entry| entry.is_delete() || entry.elements.iter().any(ElementEntry::is_removal);
+        self.entries.iter().any(removes)
     }
 
     /// Returns the ops that must be there before this one: its origin's previous op, its parents and its dependencies.

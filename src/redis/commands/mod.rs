@@ -204,6 +204,20 @@ impl CommandSpec {
         self.access.writes() && self.group != Group::Messages
     }
 
+    /// Whether the command may make the data grow. Redis calls these `denyoom`, and refuses them at `maxmemory`.
+    pub(super) fn adds(&self) -> bool {
+        let only_removes_or_moves = || match self.name {
+            "del" | "unlink" | "getdel" | "getex" | "rename" | "renamenx" | "move" | "flushdb" | "flushall" => true,
+            "hdel" | "srem" | "spop" | "smove" => true,
+            "lpop" | "rpop" | "lmpop" | "blpop" | "brpop" | "blmpop" | "lrem" | "ltrim" => true,
+            "zrem" | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex" => true,
+            "zpopmin" | "zpopmax" | "zmpop" | "bzpopmin" | "bzpopmax" | "bzmpop" => true,
+            "xdel" | "xtrim" | "xreadgroup" | "xack" | "xclaim" | "xautoclaim" => true,
+            _ => self.group == Group::Expiry,
+        };
+        self.writes_keys() && self.access != Access::Script && !only_removes_or_moves()
+    }
+
     /// Returns how long the command may block; `None` if it never does, or its timeout is invalid. The words begin with its name.
     pub(super) fn timeout(&self, mut words: Words) -> Option<Duration> {
         match self.name {

@@ -85,7 +85,9 @@ fn describe(spec: &CommandSpec) -> Reply {
         Access::Write | Access::Update => Some("write"),
     };
     let no_script = (!spec.is_for_scripts()).then_some("noscript");
-    let flags = [flag, no_script, spec.key_positions.are_movable().then_some("movablekeys")].into_iter().flatten();
+    let deny_oom = spec.adds().then_some("denyoom");
+    let flags =
+        [flag, deny_oom, no_script, spec.key_positions.are_movable().then_some("movablekeys")].into_iter().flatten();
     let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [(); 4].map(|()| Reply::Set(Vec::new()));

@@ -33,24 +33,30 @@ pub(in crate::redis) struct Script {
     /// Only on a node with ordered databases, whose primary may ask for it.
     pub(in crate::redis) source: Option<Box<[u8]>>,
     pub(super) bytecode: Box<[u8]>,
-    /// Whether it writes, by its shebang. `None` if it has none.
-    pub(super) writes: Option<bool>,
+    pub(super) shebang: Option<Shebang>,
     pub(super) incremented: IncrementedKeys,
+}
+
+/// The flags of a script's first line that have an effect.
+#[derive(Clone, Copy)]
+pub(super) struct Shebang {
+    pub(super) writes: bool,
+    pub(super) allows_oom: bool,
 }
 
 impl Script {
     pub(super) fn compile(sha: Sha, source: &[u8], keeps_source: bool) -> Result<Self> {
-        let (writes, body) = if source.starts_with(b"#!") {
+        let (shebang, body) = if source.starts_with(b"#!") {
             let (shebang, body) =
                 source.split_at(memchr::memchr(b'\n', source).ok_or(error("Invalid script shebang"))?);
-            (Some(declares_writes(&String::from_utf8_lossy(shebang))?), body)
+            (Some(parse_shebang(&String::from_utf8_lossy(shebang))?), body)
         } else {
             (None, source)
         };
         let bytecode = compile_script(body)
             .map_err(|text| format!("Error compiling script (new function): user_script:{text:.512}"))?;
         let source = keeps_source.then(|| source.into());
-        Ok(Self { sha, source, bytecode: bytecode.into(), writes, incremented: IncrementedKeys::of(body) })
+        Ok(Self { sha, source, bytecode: bytecode.into(), shebang, incremented: IncrementedKeys::of(body) })
     }
 
     fn memory_bytes(&self) -> usize {
@@ -58,8 +64,9 @@ impl Script {
     }
 }
 
-fn declares_writes(shebang: &str) -> Result<bool> {
-    let (mut words, mut writes) = (shebang.split_ascii_whitespace(), true);
+fn parse_shebang(line: &str) -> Result<Shebang> {
+    let mut words = line.split_ascii_whitespace();
+    let mut shebang = Shebang { writes: true, allows_oom: false };
     let unexpected = |what: &str, word: &str| format!("{what}: {}", shown(word.as_bytes()));
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(unexpected("Unexpected engine in script shebang", engine).into());
@@ -68,13 +75,14 @@ fn declares_writes(shebang: &str) -> Result<bool> {
         let flags = word.strip_prefix("flags=").ok_or_else(|| unexpected("Unknown lua shebang option", word))?;
         for flag in flags.split(',').filter(|_| !flags.is_empty()) {
             match flag {
-                "no-writes" => writes = false,
-                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                "no-writes" => shebang.writes = false,
+                "allow-oom" => shebang.allows_oom = true,
+                "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
                 _ => return Err(unexpected("Unexpected flag in script shebang", flag).into()),
             }
         }
     }
-    Ok(writes)
+    Ok(shebang)
 }
 
 #[derive(Clone)]

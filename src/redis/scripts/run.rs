@@ -9,6 +9,7 @@ use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
+use crate::node::Growth;
 use crate::redis::call::Call;
 use crate::redis::commands::{self, Flag};
 use crate::redis::error::{CommandError, Need, Reach, Result, error, over_limit, refusal, within};
@@ -18,7 +19,7 @@ use crate::redis::reply::{Reply, Resp};
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
 pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
-    if script.writes == Some(true) {
+    if script.shebang.is_some_and(|shebang| shebang.writes) {
         if is_read_only {
             return Err(error("Can not execute a script with write flag using *_ro command."));
         }
@@ -30,12 +31,13 @@ pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_re
     // The scripts of a transaction share their time.
     let began = call.transaction.unwrap_or_else(Instant::now);
     let deadline = began + call.turn.script_time();
-    let may_write = !is_read_only && script.writes != Some(false);
+    let may_write = !is_read_only && script.shebang.is_none_or(|shebang| shebang.writes);
     let counters = script.incremented.among(call.args.clone().take(keys));
     let memory_bytes = call.turn.take_script_memory();
     let outer_deadline = call.turn.deadline.replace(Some(deadline));
     call.turn.runs_script.set(true);
-    let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, refusal: None };
+    let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterRemoval } else { Growth::Any });
+    let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
     interpreter.put_back();
@@ -81,6 +83,8 @@ struct ScriptRun<'c, 'a, 'k> {
     deadline: Instant,
     memory_bytes: usize,
     may_write: bool,
+    /// How its commands count if they add. As in Redis, the shebang decides, or else the first write.
+    growth: Option<Growth>,
     counters: ScriptCounters<'a>,
     /// The error that ends the script and its batch.
     refusal: Option<CommandError>,
@@ -168,6 +172,11 @@ impl ScriptRun<'_, '_, '_> {
                 return Err(error("Write commands are not allowed from read-only scripts."));
             }
             turn.write_refusal.clone().map_or(Ok(()), Err)?;
+        }
+        if spec.adds() {
+            turn.note_growth(*self.growth.get_or_insert(Growth::Any));
+        } else if spec.writes_keys() {
+            self.growth.get_or_insert(Growth::AfterRemoval);
         }
         if spec.has(Flag::CountsKeys) {
             // Before a long turn, the node makes sure that the keys are counted.

@@ -2,6 +2,7 @@
 
 mod connections;
 mod events;
+mod full_disk;
 mod hyperloglogs;
 mod key_positions;
 mod libraries;

@@ -187,6 +187,42 @@ async fn every_kind_of_delete_may_use_the_reserve() {
     assert_eq!((answer.status, &answer.json()["limit"]), (507, &json!(16 * MIB)));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace"]
+async fn exempt_writes_reach_full_peers_and_leave_room_for_deletes() {
+    if !enter_mounts() {
+        return;
+    }
+    let small = SmallCluster::start([32; 3], 64, |_, launch| launch).await;
+    let [mut client, mut peer, mut subscriber] = [0, 1, 1].map(|node| small.client(node));
+    client.call("MSET lock v old v job v later v; SADD from m");
+    subscriber.call("SUBSCRIBE unlocked");
+    small.cluster.until_converged().await;
+    // Too little for a peer's other writes, and for its state.
+    for node in 0..3 {
+        small.leave(node, 31).await;
+    }
+    client.call("EVAL redis.call('DEL','lock')redis.call('PUBLISH','unlocked','lock') 0");
+    assert_eq!(subscriber.reply()[2], "lock");
+    client.call("RENAME old new; SMOVE from to m; EVAL redis.call('DEL','job')redis.call('SET','done',1) 0; DEL later");
+    small.cluster.until_converged().await;
+    peer.expect("KEYS *", json!([["done", "new", "to"]]));
+
+    // A sixteenth of the reserve has room for four of these.
+    let grow = |key| format!("EVAL redis.call('DEL','none')redis.call('SET',{key},('v'):rep(9e5)) 0");
+    for key in 0..4 {
+        client.call(&grow(key));
+    }
+    client.expect_error(&grow(4), "too little room on the disk");
+    client.call("PUBLISH unlocked again; RENAME new newer");
+
+    small.leave(0, 19).await;
+    for write in ["PUBLISH unlocked never", "RENAME newer newest"] {
+        client.expect_error(write, "too little room on the disk");
+    }
+    client.expect("DEL done", json!([1]));
+}
+
 /// The values that stay don't fit into the free space a second time.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]

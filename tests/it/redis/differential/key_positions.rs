@@ -14,7 +14,9 @@ async fn commands_have_the_arity_and_the_key_positions_of_redis() {
     assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
     let compared = |info: &Value| {
         let is_movable = strings(&info[2]).contains(&"+movablekeys".into());
-        json!([info[0], info[1], info[3], info[4], info[5], is_movable])
+        // Redis has the flags of `XGROUP` in its subcommands.
+        let adds = strings(&info[2]).contains(&"+denyoom".into()) || info[0] == "xgroup";
+        json!([info[0], info[1], info[3], info[4], info[5], is_movable, adds])
     };
     for ours in all.as_array().unwrap().iter().filter(|ours| ours[0] != "sentinel") {
         let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
