@@ -11,6 +11,8 @@ ARG BUILD_IMAGE=rust:1.95-bookworm
 FROM ${BUILD_IMAGE} AS build
 # `dev` builds faster and serves to test this file.
 ARG PROFILE=release
+# Cargo would start a compiler for each core, and each takes up to 0.5 GB. Docker Desktop has 4 GB on a machine with 8 GB.
+ARG CARGO_BUILD_JOBS=4
 WORKDIR /build
 
 # Dependencies first, from the manifests alone, so that an edit of the sources doesn't build them again.

@@ -101,6 +101,21 @@ fn package_has_exactly_the_needed_files() {
     }
 }
 
+#[test]
+fn clone_with_autocrlf_has_the_same_bytes() {
+    let directory = TempDir::new().unwrap();
+    let [unix, windows] = ["false", "true"].map(|autocrlf| {
+        let clone = format!("{}/{autocrlf}/", directory.path().display());
+        let setting = format!("core.autocrlf={autocrlf}");
+        output(Command::new("git").args(["-c", &setting, "checkout-index", "--all", "--prefix", &clone]));
+        clone
+    });
+    let differences = Command::new("diff").args(["--recursive", "--brief", &unix, &windows]).output().unwrap();
+    assert!(differences.status.success(), "{:.500}", String::from_utf8_lossy(&differences.stdout));
+    // Git must not change the line ends of a fuzzer's input when somebody commits it.
+    assert!(output(Command::new("git").args(["check-attr", "text", "fuzz/corpus/redis/new"])).ends_with("unset\n"));
+}
+
 /// All scripts and the Dockerfile, with continued lines joined.
 fn scripts() -> Vec<(PathBuf, String)> {
     let mut scripts = vec![root().join("Dockerfile"), root().join(".ci/run")];
@@ -149,6 +164,14 @@ fn image_has_labels_and_runs_unprivileged() {
         let wanted = "--build-arg \"VERSION=$(version)\" --build-arg \"REVISION=$(revision)\"";
         assert!(text(script).contains(wanted), "{script}");
     }
+}
+
+#[test]
+fn image_is_built_with_few_compilers_on_any_host() {
+    let dockerfile = text("Dockerfile");
+    let (_, stage) = dockerfile.split_once(" AS build\n").unwrap();
+    let (before_commands, _) = stage.split_once("\nRUN ").unwrap();
+    assert!(before_commands.contains("\nARG CARGO_BUILD_JOBS=4\n"), "the README's figure for memory depends on it");
 }
 
 /// The rights of the service that gives the nodes their secret. It ends before they start.
