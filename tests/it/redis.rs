@@ -21,7 +21,7 @@ mod floods;
 mod forwarding;
 mod generator;
 mod http;
-mod hyperloglogs;
+pub(crate) mod hyperloglogs;
 mod info;
 mod inspection;
 mod key_names;

@@ -25,10 +25,13 @@ export class ApiError extends Error {
 const TIMEOUT_MS = 10_000;
 const SHORT_TIMEOUT_MS = 3_000;
 
+/** Names a trace that is not sampled. The page reads again after each write, and the traces of these reads would hide the writes. */
+const UNTRACED = { traceparent: "00-00000000000000000000000000000001-0000000000000001-00" };
+
 /** Sends a request with the token `sent`. The path is relative to the page, because a proxy may add a prefix.
  * Redirects are errors, because they could leak the token. */
 async function send(path, options, sent) {
-  const headers = { ...options.headers, ...token.header(sent) };
+  const headers = { ...options.headers, ...token.header(sent), ...(options.method === "PATCH" ? {} : UNTRACED) };
   let response;
   try {
     response = await fetch(`.${path}`, { ...options, headers, cache: "no-store", redirect: "error" });
@@ -121,6 +124,12 @@ function decoded(found) {
 export async function conflicts(parameters) {
   const page = await fetchJson(path("/conflicts", { ...parameters, values: "base64" }));
   return { ...page, keys: page.keys.map(decoded) };
+}
+
+/** Returns the number of keys that `/conflicts` lists, or null if they exceed `limit`. */
+export async function conflictCount(limit) {
+  const page = await fetchJson(path("/conflicts", { limit }));
+  return page.next === null ? page.keys.length : null;
 }
 
 /** Returns all siblings of a key, possibly none, and the causal context. */

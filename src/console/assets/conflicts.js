@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
-import { COLLECTIONS, collectionType, content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { COLLECTIONS, collectionType, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 20;
@@ -120,7 +120,7 @@ export class Conflicts {
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index, card.siblings)),
-      kindNotices(card.siblings, "Settling"),
+      confirmations(card.siblings, "Settling"),
       card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,
       card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile, or a value has expired. ",
@@ -171,13 +171,14 @@ export class Conflicts {
   }
 }
 
-/** A collection can't be chosen, because HTTP can't write one. */
+/** A collection can't be chosen, because HTTP can't write one. A HyperLogLog can't either, because it may be only a part of the count. */
 function option(name, id, sibling) {
   const type = collectionType(sibling);
+  const unwritable = sibling.hyperloglog ? "HyperLogLog" : COLLECTIONS[type]?.name;
   return h("div", { class: "option", "data-key": type ?? sibling.dot },
-    h("input", { type: "radio", name, value: sibling.dot, id: `value-${id}`, disabled: type !== null }),
+    h("input", { type: "radio", name, value: sibling.dot, id: `value-${id}`, disabled: Boolean(unwritable) }),
     h("div", {}, h("label", { for: `value-${id}` }, content(sibling)), metadata(sibling),
-      type ? h("p", { class: "muted" }, `This page can't keep a ${COLLECTIONS[type].name}. A Redis write keeps the newest value, and removes the others.`) : null));
+      unwritable ? h("p", { class: "muted" }, `This page can't keep a ${unwritable}. A Redis write keeps the newest value, and removes the others.`) : null));
 }
 
 function own(name, index, siblings) {

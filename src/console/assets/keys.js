@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import { h, keyLink, problem, render, text, writeLink } from "./dom.js";
 import { Elements } from "./elements.js";
-import { collectionType, content, countdown, kindNotices, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { collectionType, confirmation, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 const PAGE = 100;
@@ -173,6 +173,8 @@ export class Keys {
       this.#changed ? h("p", { class: "notice", role: "status" }, "The key has changed. Saving replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew() }, "Show what it holds now")) : null,
       held ? h("form", { "data-key": "editor", onsubmit: save }, h("label", { for: "key-value" }, held.siblings.length ? "New value" : "Value"), this.#mounted(),
+        held.left_out ? confirmation("left out", `Saving also replaces ${count(held.left_out, "value")} that did not fit on this page.`) : null,
+        confirmations(held.siblings, "Saving"),
         h("p", { class: "line" }, h("button", { type: "submit", class: "main" }, "Save"), this.#deletion())) : null,
       this.#writeError ? problem(this.#writeError) : null);
   }
@@ -184,8 +186,9 @@ export class Keys {
 
   #values(held) {
     if (!held.siblings.length) return h("p", { class: "muted" }, "It has no value.");
+    const outcome = held.siblings.every((sibling) => sibling.hyperloglog) ? "Redis clients see their union." : "Saving replaces all of them.";
     const several = held.siblings.length > 1
-      ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. Saving replaces all of them.`)
+      ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. ${outcome}`)
       : null;
     return [several, held.siblings.map((sibling) => {
       const type = collectionType(sibling);
@@ -236,13 +239,11 @@ export class Keys {
 }
 
 /** Says what a save does besides changing text. */
-function consequences({ siblings, left_out }) {
+function consequences({ siblings }) {
   const notice = (...words) => h("p", { class: "notice" }, words);
   const expiry = lastExpiry(siblings);
   return [
-    left_out ? notice(`${count(left_out, "more value")} did not fit on this page. Saving replaces all values.`) : null,
-    siblings.some((sibling) => sibling.value === null && !collectionType(sibling)) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
-    kindNotices(siblings, "Saving"),
+    siblings.some((sibling) => sibling.value === null && !sibling.hyperloglog && !collectionType(sibling)) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
     expiry ? notice("Saving keeps the expiry: ", countdown(expiry), ".")
       : siblings.some(({ expires_at }) => expires_at) ? notice("One of the values never expires, so the saved value won't either.") : null,
   ];

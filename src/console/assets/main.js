@@ -20,8 +20,10 @@ const byId = (id) => document.getElementById(id);
 
 /** The node sends its status at least every 2 s. After this much silence, the page checks whether the node answers. */
 const QUIET_MS = 5_000;
-/** The polling interval of the current view if the token lacks the scope `status`. */
+/** The polling interval of the count of conflicts, and of the current view if the token lacks the scope `status`. */
 const POLL_MS = 5_000;
+/** Up to this many conflicts, the page counts them itself. */
+const MAX_COUNTED_CONFLICTS = 20;
 
 const views = {
   overview: new Overview(),
@@ -41,6 +43,8 @@ let lastStatusAt = null;
 let lost = null;
 /** The node's refusal, if the token lacks the scope `status`. */
 let forbidden = null;
+/** The number of conflicts to settle; the node's own count when the page last asked for it; and when that was. */
+const conflicts = { count: 0, reported: 0, askedAt: 0 };
 
 /** Shows the result of an action, and announces it to screen readers. */
 function announce(words) {
@@ -59,9 +63,22 @@ function onStatus(report) {
     lost = null;
     announce(`${nameOf(report)} answers again.`);
   }
-  cluster = { ...model(report), clock: clock.ofNode() };
+  cluster = { ...model(report), clock: clock.ofNode(), conflicts: conflicts.count };
   draw();
   refreshClock();
+  countConflicts(cluster.self.facts.conflicts);
+}
+
+/** The node's count includes keys that need no choice: those with only HyperLogLogs, or with expired values. `/conflicts` omits them. */
+async function countConflicts(reported) {
+  const askedAt = performance.now();
+  if (reported === conflicts.reported && askedAt - conflicts.askedAt < POLL_MS) return;
+  Object.assign(conflicts, { reported, askedAt });
+  // The token may not cover all keys.
+  const listed = reported ? await api.conflictCount(MAX_COUNTED_CONFLICTS).catch(() => null) : 0;
+  if (askedAt !== conflicts.askedAt || !cluster) return;
+  cluster.conflicts = conflicts.count = listed ?? reported;
+  draw();
 }
 
 async function refreshClock() {
@@ -81,9 +98,8 @@ function draw() {
   byId("node").textContent = self.name;
   byId("cluster").textContent = cluster.cluster;
   byId("version").textContent = self.facts ? `Causeway ${self.facts.version}.` : "";
-  const conflicts = self.facts.conflicts;
-  byId("conflict-count").hidden = !conflicts;
-  byId("conflict-count").textContent = plain(conflicts);
+  byId("conflict-count").hidden = !cluster.conflicts;
+  byId("conflict-count").textContent = plain(cluster.conflicts);
   const sign = { bad: "✕ ", warn: "! " }[byId("verdict").dataset.level] ?? "";
   document.title = lost ? `? ${self.name} lost – Causeway` : `${sign}${self.name} – Causeway`;
   for (const view of Object.values(views)) {

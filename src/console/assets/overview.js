@@ -132,7 +132,7 @@ function asOf(node) {
 }
 
 function nodesTable(cluster) {
-  const head = ["Node", "Keys", "In conflict", "Data on disk", "Running since", "As of"];
+  const head = ["Node", "Keys", "With several values", "Data on disk", "Running since", "As of"];
   return table(head, cluster.nodes.map((node) => {
     const facts = node.facts;
     const name = h("span", { title: node.address }, node.name, node.self ? h("small", {}, " this node") : null,

@@ -25,7 +25,7 @@ export function story(cluster) {
     ...stateTransfers(cluster),
     ...waiting(cluster, cut),
     ...buffered(cluster),
-    ...conflicts(facts),
+    ...conflicts(cluster.conflicts),
     ...unheard(cluster, others, cut),
     ...versions(cluster),
   ];
@@ -50,7 +50,7 @@ function verdict(cluster, findings, cut) {
     if (elsewhere.length) parts.push(`${count(elsewhere.length, "link")} between nodes ${elsewhere.length === 1 ? "is" : "are"} cut.`);
   }
   const level = parts.length ? "bad" : null;
-  const conflicts = cluster.self.facts.conflicts;
+  const { conflicts } = cluster;
   const more = conflicts
     ? [`${count(conflicts, "key")} ${conflicts === 1 ? "has" : "have"} conflicting values.`]
     : [];
@@ -245,8 +245,7 @@ function buffered(cluster) {
   }));
 }
 
-function conflicts(facts) {
-  const number = facts.conflicts;
+function conflicts(number) {
   if (!number) return [];
   return [{
     key: "conflicts",

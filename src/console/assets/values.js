@@ -29,7 +29,8 @@ export function collectionSummary(type, size) {
 
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */
 export function content(shown) {
-  const { value, base64, counter, too_large } = shown;
+  const { value, base64, counter, hyperloglog, too_large } = shown;
+  if (hyperloglog) return h("i", { class: "muted" }, "a HyperLogLog");
   const type = collectionType(shown);
   if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, shown.count ?? elementCount(base64)));
   return [textOrBytes(value, base64), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
@@ -98,12 +99,21 @@ export function withExpiries(shown, current) {
   return shown.map((sibling) => ({ ...sibling, expires_at: (current.find(({ dot }) => dot === sibling.dot) ?? sibling).expires_at }));
 }
 
-/** Warns that a write turns a counter or a collection into a plain value. */
-export function kindNotices(siblings, action) {
-  const consequences = {
-    counter: "counter. Even its sum becomes plain text, and adds are refused",
-    ...Object.fromEntries(Object.values(COLLECTIONS).map(({ flag, name }) => [flag, `${name}. The key becomes a plain value, and ${name} commands are refused`])),
-  };
-  return Object.entries(consequences).filter(([kind]) => siblings.some((sibling) => sibling[kind]))
-    .map(([, consequence]) => h("p", { class: "notice" }, `${action} replaces the ${consequence} until the key is deleted.`));
+/** For each flag of a value that merges by itself: its name, and what a write over it does. */
+const MERGING = [
+  { flag: "counter", name: "counter", consequence: "Even its sum becomes plain text, and adds are refused until the key is deleted." },
+  { flag: "hyperloglog", name: "HyperLogLog", consequence: "The elements that it has counted are lost." },
+  ...Object.values(COLLECTIONS).map(({ flag, name }) =>
+    ({ flag, name, consequence: `The key becomes a plain value, and ${name} commands are refused until the key is deleted.` })),
+];
+
+/** Returns a box to tick for each value that merges by itself and that a write would destroy. The form can't be sent without them. */
+export function confirmations(siblings, action) {
+  return MERGING.filter(({ flag }) => siblings.some((sibling) => sibling[flag]))
+    .map(({ flag, name, consequence }) => confirmation(flag, `${action} replaces the ${name}. ${consequence}`));
+}
+
+export function confirmation(key, warning) {
+  return h("p", { class: "notice", "data-key": `confirm ${key}` }, warning, " ",
+    h("label", {}, h("input", { type: "checkbox", required: true }), " Replace it on all nodes"));
 }

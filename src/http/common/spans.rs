@@ -28,8 +28,19 @@ use crate::requests::{is_sampled, trace_context};
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";
 
-/// Programs ask for these all the time. Their spans would hide the others.
-const UNTRACED: [&str; 5] = ["/livez", "/readyz", "/readyz/strict", "/status", "/metrics"];
+/// Probes, scrapers and the console poll these routes. Their spans would hide the others.
+const UNTRACED: [&str; 10] = [
+    routes::LIVEZ,
+    routes::READYZ,
+    routes::READYZ_STRICT,
+    routes::METRICS,
+    routes::STATUS,
+    routes::CLUSTER,
+    routes::CLUSTER_EVENTS,
+    routes::LATENCY,
+    routes::PENDING,
+    routes::WRITES,
+];
 
 /// Decides which requests get a span, and makes it.
 #[derive(Debug)]
@@ -98,7 +109,7 @@ where
 
     fn call(&mut self, request: Request) -> Self::Future {
         let mut answer = |request| self.inner.call(request).map_ok(IntoResponse::into_response as fn(_) -> _);
-        if UNTRACED.contains(&request.uri().path()) {
+        if routes::route(request.uri().path()).is_some_and(|route| UNTRACED.contains(&PATHS[route])) {
             return Either::Left(answer(request));
         }
         let parent = remote_context(request.headers());

@@ -122,6 +122,9 @@ struct SiblingView {
     /// Whether the value is the sum of a counter; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
+    /// Whether the value is a HyperLogLog, which the Redis port unites with concurrent ones; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    hyperloglog: bool,
     /// Whether the value is a map in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     map: bool,
@@ -158,6 +161,7 @@ impl SiblingView {
             base64,
             expires_at: sibling.expiry.end().map(time),
             counter: matches!(sibling.value, ShownValue::Counter(_)),
+            hyperloglog: sibling.is_hyperloglog(),
             map: collection == Some(CollectionType::Hash),
             set: collection == Some(CollectionType::Set),
             zset: collection == Some(CollectionType::SortedSet),

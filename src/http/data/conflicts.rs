@@ -31,7 +31,8 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 
 /// List the keys that have several siblings
 ///
-/// In byte order, with the siblings. A write with the context of a page resolves the conflicts on it.
+/// In byte order, with the siblings. A write with the context of a page resolves the conflicts on it. A key that has only
+/// HyperLogLogs is not listed, because they merge.
 #[utoipa::path(
     get, path = "/conflicts", operation_id = "conflicts", tag = "data",
     params(
@@ -64,7 +65,7 @@ fn page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Respon
     let (mut shown, mut more) = (Vec::new(), false);
     for found in snapshot.walk_conflicts(&range.prefix, range.after.as_deref()) {
         let (key, stored) = found?;
-        if reader.show(&key, &stored.clone().blanked())?.len() < 2 {
+        if !reader.show(&key, &stored.clone().blanked())?.is_conflict() {
             continue;
         }
         if shown.len() < limit

@@ -189,7 +189,10 @@ async fn spans_are_named_by_route_and_skip_probes() {
     traced.node.read_many("", json!(["secret"])).await;
     traced.node.get("/keys?prefix=secret").await;
     traced.node.get("/nothing/secret").await;
-    for path in ["/livez", "/readyz", "/status", "/metrics"] {
+    let probes = ["/livez", "/readyz", "/readyz/strict", "/metrics"];
+    for path in
+        probes.into_iter().chain(["/status", "/cluster", "/latency", "/pending?peer=1", "/writes/0.0000000000000001.1"])
+    {
         traced.node.get(path).await;
     }
     let spans = traced.spans.take();

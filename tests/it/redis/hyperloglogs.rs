@@ -8,6 +8,8 @@ use super::client::Client;
 use super::forwarding::OrderedNodes;
 use super::{SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use crate::repo::corpus::{inputs, targets};
+use crate::support::cluster::Cluster;
+use crate::support::process::causeway;
 use crate::support::random::Random;
 
 /// For a number of elements, their count. Stores keep only the first in the record of a key with siblings, and the last is dense.
@@ -36,6 +38,36 @@ pub(super) fn damaged_values() -> impl Iterator<Item = Vec<u8>> {
 #[test]
 fn the_fuzz_target_passes_with_damaged_values() {
     damaged_values().take(1_000).for_each(|value| targets::hyperloglog(&value));
+}
+
+/// Gives each key a HyperLogLog at node 0 and another at node 2, which count 1,191 together. At node 1, `mixed` gets a string.
+pub(crate) async fn add_concurrently(cluster: &Cluster, ports: [u16; 3], keys: &[&str]) {
+    cluster.until_acknowledged().await;
+    cluster.links.values().for_each(|link| link.cut());
+    for key in keys {
+        add(&mut Client::connect(ports[0]), key, 0..600);
+        add(&mut Client::connect(ports[2]), key, 600..1_200);
+    }
+    if keys.contains(&"mixed") {
+        cluster.api(1).set("mixed", "text").await;
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hyperloglogs_conflict_only_with_other_values() {
+    let (cluster, ports) = cluster(&[]).await;
+    add_concurrently(&cluster, ports, &["visitors", "mixed"]).await;
+    let page = cluster.api(1).get("/conflicts?values=base64").await.json();
+    let [conflict] = &page["keys"].as_array().unwrap()[..] else { panic!("{page}") };
+    let siblings = conflict["siblings"].as_array().unwrap();
+    let flagged = siblings.iter().filter(|sibling| sibling["hyperloglog"] == true).count();
+    assert_eq!((&conflict["key"], siblings.len(), flagged), (&json!("mixed"), 3, 2));
+
+    let listed = causeway().args(["conflicts", "--node", &cluster.launches[1].port.to_string()]).output().unwrap();
+    let listed = String::from_utf8(listed.stdout).unwrap();
+    assert!(listed.contains("mixed") && !listed.contains("visitors"), "{listed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use super::collection::Collection;
 use super::hyperloglog;
 use super::life::Life;
 use crate::causality::WallMs;
-use crate::types::record::{ByteString, DataType, Decimal, Number, Precision, Sibling, Value};
+use crate::types::record::{ByteString, DataType, Decimal, Number, Precision, Sibling, Siblings, Value};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShownValue {
@@ -61,6 +61,20 @@ impl ShownValue {
             Self::Float(sum) => size_of_val(sum),
             Self::Collection(collection) => collection.legacy.memory_bytes(),
         }
+    }
+}
+
+impl Sibling<ShownValue> {
+    /// Whether the Redis port unites this string with concurrent HyperLogLogs.
+    pub fn is_hyperloglog(&self) -> bool {
+        self.meta().is_hyperloglog
+    }
+}
+
+impl Siblings<ShownValue> {
+    /// Whether a client has to choose among the values. HyperLogLogs alone need no choice, because they merge.
+    pub fn is_conflict(&self) -> bool {
+        self.len() > 1 && !self.iter().all(Sibling::is_hyperloglog)
     }
 }
 
