@@ -1,18 +1,28 @@
 //! Runs the HAProxy recipe of docs/redis/overview.md in front of three nodes.
 
 use std::collections::BTreeSet;
+use std::convert::identity;
 use std::fs;
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command};
 
 use tempfile::{NamedTempFile, TempDir};
 
 use super::readiness::{NO_FORWARDING, until_state};
+use crate::operations::commands::init::InitDirectory;
 use crate::redis::client::Client;
 use crate::redis::{RedisNode, cluster};
-use crate::support::{free_ports, tokens, until};
+use crate::support::{PATIENCE, free_ports, namespace, until};
 
 const PAGE: &str = include_str!("../../../../docs/redis/overview.md");
+
+fn block(index: usize) -> &'static str {
+    PAGE.split("```haproxy\n").nth(index + 1).and_then(|rest| rest.split("```").next()).unwrap()
+}
+
+fn on_loopback(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
 
 /// Killed on drop.
 struct Haproxy {
@@ -22,22 +32,15 @@ struct Haproxy {
 }
 
 impl Haproxy {
-    /// Starts the recipe with the addresses of the test. With a token, adds the lines that the page has for one.
-    fn start(nodes: [u16; 3], token: Option<&str>) -> Self {
+    /// Starts the recipe with these addresses of nodes, after a change.
+    fn start(nodes: [String; 3], change: impl FnOnce(String) -> String) -> Self {
         let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-        let recipe = PAGE.split("```haproxy\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-        let mut recipe = recipe.replace("127.0.0.1:6379", &format!("127.0.0.1:{port}"));
-        for (node, port) in nodes.into_iter().enumerate() {
-            recipe = recipe.replace(&format!("node{node}:6379"), &format!("127.0.0.1:{port}"));
+        let mut recipe = block(0).replace("127.0.0.1:6379", &format!("127.0.0.1:{port}"));
+        for (node, address) in nodes.iter().enumerate() {
+            recipe = recipe.replace(&format!("node{node}:6379"), address);
         }
-        if let Some(token) = token {
-            let lines = PAGE.lines().find(|line| line.contains("AUTH TOKEN")).unwrap().split('`').skip(1).step_by(2);
-            let lines = Vec::from_iter(lines).join("\n").replace("TOKEN", token);
-            recipe = recipe.replace("option tcp-check", &format!("option tcp-check\n{lines}"));
-        }
-        assert!(!recipe.contains(":6379"), "{recipe}");
         let file = directory.path().join("haproxy.cfg");
-        fs::write(&file, recipe).unwrap();
+        fs::write(&file, change(recipe)).unwrap();
         let log = fs::File::create(directory.path().join("log")).unwrap();
         let child = Command::new("haproxy").args(["-db", "-f"]).arg(file).stderr(log).spawn();
         Self { child: child.expect("haproxy is missing: tests/run processes gets it"), port, directory }
@@ -97,7 +100,7 @@ async fn haproxy_sends_all_connections_to_one_serving_node() {
     for node in &cluster.nodes {
         until_state(&node.api, "serving").await;
     }
-    let proxy = Haproxy::start(ports, None);
+    let proxy = Haproxy::start(ports.map(on_loopback), identity);
     until(async || TcpStream::connect(("127.0.0.1", proxy.port)).ok(), async || proxy.log()).await;
     let (node, mut clients) = proxy.connect();
     assert_eq!(node, 0);
@@ -131,14 +134,62 @@ async fn haproxy_sends_all_connections_to_one_serving_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy"]
-async fn haproxy_checks_a_node_that_requires_tokens() {
-    let (issued, file) = (tokens::issue(&["balancer", "--scope", "status"]), NamedTempFile::new().unwrap());
-    tokens::write(file.path(), &[&issued]);
-    let mut node = RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await;
-    node.process.crash();
-    let proxy = Haproxy::start([node.port; 3], Some(&issued.token));
+async fn haproxy_passes_clients_to_a_cluster_from_init() {
+    let (place, ports) = (InitDirectory::with(&["127.0.0.1"]), free_ports());
+    place.use_ports(ports);
+    let token = place.shell("causeway token haproxy --scope status --add-to causeway-cluster/*/tokens").printed();
+    // The name of the test's directory would need quotes.
+    let authority = NamedTempFile::new().unwrap();
+    fs::copy(place.path("ca.pem"), &authority).unwrap();
+    let lines = block(1).replace("TOKEN", token.trim());
+    let lines = lines.replace("causeway-cluster/ca.pem", authority.path().to_str().unwrap());
+    let add_lines = |recipe: String| recipe.replace("option tcp-check\n", &format!("option tcp-check\n{lines}"));
+    let proxy = Haproxy::start([ports[2]; 3].map(on_loopback), add_lines);
     proxy.until_server(0, "DOWN").await;
-    node.process = node.launch.start_ready().await;
+    let _node = place.start("127.0.0.1", ports[0]).await;
     proxy.until_server(0, "UP").await;
-    Client::connect(proxy.port).call(&format!("AUTH {}; PING", issued.token));
+
+    let mut client = Command::new("redis-cli");
+    client.args(["--tls", "--cacert"]).arg(authority.path()).env("REDISCLI_AUTH", place.read("admin.token").trim());
+    let output = client.args(["-p", &proxy.port.to_string(), "SET", "greeting", "hello"]).output().unwrap();
+    assert_eq!(output.stdout, b"OK\n", "{output:?}");
+}
+
+/// Answers a DNS query: the address of any name is 127.0.0.1.
+fn answer_query(dns: &UdpSocket) {
+    const HEADER_BYTES: usize = 12;
+    let mut query = [0; 512];
+    let (_, client) = dns.recv_from(&mut query).unwrap();
+    let name_bytes = query[HEADER_BYTES..].iter().position(|byte| *byte == 0).unwrap() + 1;
+    // The name, the type and the class.
+    let question = &query[HEADER_BYTES..HEADER_BYTES + name_bytes + 4];
+    let wants_ipv4 = question[name_bytes..][..2] == [0, 1];
+    let mut answer = [&query[..2], &[0x81, 0x80, 0, 1, 0, u8::from(wants_ipv4), 0, 0, 0, 0], question].concat();
+    if wants_ipv4 {
+        // The question again, a time to live, and the address with its length.
+        answer.extend([question, &[0, 0, 0, 60], &[0, 4, 127, 0, 0, 1]].concat());
+    }
+    dns.send_to(&answer, client).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs haproxy, and a network namespace"]
+async fn haproxy_starts_before_a_name_resolves() {
+    // No query leaves the namespace.
+    if !namespace::enter() {
+        return;
+    }
+    let (node, dns) = (RedisNode::start(&[]).await, UdpSocket::bind("127.0.0.1:0").unwrap());
+    dns.set_read_timeout(Some(PATIENCE)).unwrap();
+    let own_dns = format!("nameserver test {}", dns.local_addr().unwrap());
+    let addresses = [format!("late.test:{}", node.port), on_loopback(node.port), on_loopback(node.port)];
+    let proxy = Haproxy::start(addresses, |recipe| recipe.replace("parse-resolv-conf", &own_dns));
+    until(async || TcpStream::connect(("127.0.0.1", proxy.port)).ok(), async || proxy.log()).await;
+    Client::connect(proxy.port).call("PING");
+
+    let is_used = async || {
+        answer_query(&dns);
+        proxy.log().contains("/node0 ('late.test') is UP").then_some(())
+    };
+    until(is_used, async || proxy.log()).await;
 }
