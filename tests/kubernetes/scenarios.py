@@ -243,12 +243,17 @@ def restore_without_release(new_shell: NewShell) -> None:
         kubectl wait job/first --for condition=Complete --timeout 5m
         {causeway} set greeting later""")
     shell.refused("deploy/kubernetes/restore-backup first.backup", "check the name of the release")
+    metadata = {"name": "data-shop-causeway-old-10", "labels": {"app.kubernetes.io/name": "shop-causeway"}}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    shell.write("other.yaml", {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
+    shell.run("kubectl create --filename other.yaml")
     with ThreadPoolExecutor(1) as threads:
         job = threads.submit(shell.run, "kubectl wait job/shop-causeway-restore --for create --timeout 5m -o json")
         shell.run("deploy/kubernetes/restore-backup first.backup shop")
     pod = json.loads(job.result())["spec"]["template"]["spec"]
     assert scheduling.items() <= pod.items() and pod["imagePullSecrets"] == [{"name": "registry"}]
     assert shell.run(f"{causeway} get greeting") == "earlier"
+    assert metadata["name"] in shell.volumes()
     assert shell.get("pvc/data-shop-causeway-10")["spec"]["resources"]["requests"]["storage"] == "20G"
 
 
