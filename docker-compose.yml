@@ -29,7 +29,7 @@ x-node: &node
     interval: 3s
     timeout: 3s
     retries: 5
-    start_period: 10s
+    start_period: 60s
 
 x-environment: &environment
   CAUSEWAY_CLUSTER: causeway
@@ -110,6 +110,16 @@ services:
       CAUSEWAY_PEER_LISTEN: node2.replication:7000
       CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6392
       OTEL_SERVICE_NAME: node2
+
+  # Makes `docker compose up -d` return only when the nodes are healthy. It has no container, because `up --wait` fails if one exits.
+  ready:
+    image: *image
+    scale: 0
+    networks: [edge]
+    depends_on:
+      node0: {condition: service_healthy}
+      node1: {condition: service_healthy}
+      node2: {condition: service_healthy}
 
   # The nodes don't depend on Jaeger.
   jaeger:

@@ -14,6 +14,7 @@ declare -A tests_of=(
   [upgrade]='test(/^deploy::upgrade::/)'
 )
 own_steps=$(IFS='|' && echo "${tests_of[*]}")
+pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
 long_tests='test(/(^|::)long_/) | package(causeway-checker)'
 
 run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
@@ -97,8 +98,10 @@ step_simulation() {
 step_containers() {
   cargo test --no-run --locked --quiet
   need_image "$target/debug/causeway"
+  need_jaeger
   need_compose_project
-  run_ignored 'test(/^deploy::compose::partitions::/)'
+  fresh_clone "$scratch/clone"
+  CAUSEWAY_TEST_CLONE=$scratch/clone run_ignored "test(/^deploy::compose::partitions::/) | $pasted_readme"
 }
 
 step_python() {

@@ -136,6 +136,8 @@ need_jaeger() {
 # Stops a user's cluster, because the tests need its names and ports. The tests get their own volumes, until the step ends.
 need_compose_project() {
   need_docker
+  need_compose
+  export CAUSEWAY_TEST_COMPOSE_COMMAND=${compose[*]}
   if [ -n "$(docker ps --quiet --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME")" ]; then
     say "stopping the cluster that runs here; its data stays, and deploy/up starts it again"
   fi

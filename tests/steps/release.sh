@@ -3,7 +3,7 @@
 
 release_steps=(
   tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
-  long removals cliffs pods 'schedules&' compose swarm guide dockerfile
+  long removals cliffs pods 'schedules&' compose swarm guide readme dockerfile
 )
 
 long_faults='test(/^faults::.*::long_/)'
@@ -274,6 +274,7 @@ step_swarm() {
     is_new_swarm=true
   fi
   host=$(docker info --format '{{.Swarm.NodeID}}')
+  earlier_labels=$(docker node inspect --format '{{json .Spec.Labels}}' "$host")
   trap 'end_swarm $?' EXIT
   for node in 0 1 2; do
     docker node update --label-add "causeway.node$node=true" "$host" >/dev/null
@@ -289,7 +290,7 @@ end_swarm() { # end_swarm STATUS: removes what the step made, and keeps a Swarm 
   set +e
   for node in 0 1 2; do
     [ "$1" = 0 ] || { echo "---- the last lines of node$node:" && docker service logs --tail 10 "${stack}_node$node" 2>&1; }
-    docker node update --label-rm "causeway.node$node" "$host" >/dev/null
+    [[ $earlier_labels == *"\"causeway.node$node\""* ]] || docker node update --label-rm "causeway.node$node" "$host" >/dev/null
   done
   docker stack rm "$stack" >/dev/null 2>&1
   for _ in {1..60}; do
@@ -307,9 +308,29 @@ step_guide() {
   run_ignored "${tests_of[guide]}"
 }
 
+# Pastes the README ten times, each in a fresh clone, in turn with this machine's Compose and with Compose v2.
+step_readme() {
+  local run config
+  [ -n "${CAUSEWAY_TEST_BINARY:-}" ] || need_static_binary
+  need_image "$CAUSEWAY_TEST_BINARY"
+  need_jaeger
+  need_compose_project
+  config=$(tests/compose-v2)
+  export CAUSEWAY_TEST_CLONE=$scratch/clone
+  for run in {1..10}; do
+    say "run $run of 10"
+    fresh_clone "$CAUSEWAY_TEST_CLONE"
+    if ((run % 2)); then
+      run_ignored "$pasted_readme"
+    else
+      DOCKER_CONFIG=$config CAUSEWAY_TEST_COMPOSE_COMMAND='docker compose' run_ignored "$pasted_readme"
+    fi
+  done
+}
+
 # Types the README's commands in a fresh clone: with docker-compose 1.29 and the classic builder, then with Compose v2 and BuildKit.
 step_dockerfile() {
-  local filter='test(/^deploy::compose::readme::/)' config
+  local filter='test(/^deploy::compose::readme::one_command/)' config
   export CAUSEWAY_IMAGE=causeway-test:built CAUSEWAY_BUILD_PROFILE=${CAUSEWAY_BUILD_PROFILE:-dev} CAUSEWAY_TEST_CLONE=$scratch/clone
   need_compose_project
   stand_ins=()

@@ -1,56 +1,20 @@
-//! Runs the console blocks of the documentation in a shell, and compares their output.
+//! Types the commands of the documentation into a shell, each once and without a pause, as a reader who pastes them does.
 //!
-//! Lines that begin with `$ ` are commands. The lines below a command are its expected
-//! output, except for line endings and a missing last one. A plain read is repeated for a while until its output is
-//! right, because these tests don't judge how long a partition takes to end.
+//! In a `console` block, commands begin with `$ `, and the lines below are their output. There, `…` stands for any text, and
+//! line endings don't count. In an `sh` block, each line is a command with any output. All commands must succeed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant};
-
-use crate::support::PATIENCE;
 
 pub(crate) const README: &str = include_str!("../../../README.md");
 pub(crate) const TUTORIAL: &str = include_str!("../../../docs/tutorial/partitions.md");
 
-/// A command and its expected output.
+/// A command of a page.
 #[derive(Debug, PartialEq)]
-struct Typed {
+struct Example {
     command: String,
-    expected: String,
-}
-
-/// Runs all console blocks of these sections and their subsections in one `shell`.
-pub(crate) fn run_sections(document: &'static str, headings: &[&str], shell: &mut Command) {
-    let mut shell = Shell::start(shell);
-    // The documentation shows what a terminal gets.
-    shell.run(r#"redis-cli() { command redis-cli --no-raw "$@"; }"#);
-    for heading in headings {
-        run_section(document, heading, &mut shell);
-    }
-}
-
-fn run_section(document: &'static str, heading: &str, shell: &mut Shell) {
-    let typed = typed(section(document, heading));
-    assert!(!typed.is_empty(), "no console block under '{heading}'");
-    for Typed { command, expected } in typed {
-        let began = Instant::now();
-        loop {
-            let printed = shell.run(&command);
-            if printed == expected {
-                break;
-            }
-            assert!(
-                is_read(&command) && began.elapsed() < PATIENCE,
-                "'{heading}':\n$ {command}\n{printed}\n— where it says:\n{expected}"
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-}
-
-fn is_read(command: &str) -> bool {
-    (command.starts_with("curl") && !command.contains(" -X ")) || command.starts_with("get ")
+    /// `None` in an `sh` block.
+    output: Option<String>,
 }
 
 /// The lines of all `sh` blocks below a heading of a document, without their comments.
@@ -69,51 +33,85 @@ fn section(document: &'static str, heading: &str) -> &'static str {
     &body[..ends.min().unwrap_or(body.len())]
 }
 
-fn typed(section: &str) -> Vec<Typed> {
-    let mut all: Vec<Typed> = Vec::new();
-    let mut inside = false;
-    for line in section.lines() {
-        match line {
-            "```console" => inside = true,
-            "```" => inside = false,
-            _ if !inside => {}
-            _ => match (line.strip_prefix("$ "), all.last_mut()) {
-                (Some(command), _) => all.push(Typed { command: command.to_owned(), expected: String::new() }),
-                (None, Some(last)) if last.expected.is_empty() => last.expected = line.to_owned(),
-                (None, Some(last)) => last.expected = format!("{}\n{line}", last.expected),
-                (None, None) => panic!("output before the first command: {line}"),
-            },
+fn examples(section: &str) -> Vec<Example> {
+    let mut all: Vec<Example> = Vec::new();
+    let mut language = "";
+    // The shell joins continued lines in the same way.
+    for line in section.replace("\\\n", "").lines() {
+        if let Some(next) = line.strip_prefix("```") {
+            language = ["sh", "console"].into_iter().find(|known| *known == next).unwrap_or_default();
+            continue;
+        }
+        match (language, line.strip_prefix("$ ")) {
+            ("sh", _) => all.push(Example { command: line.to_owned(), output: None }),
+            ("console", Some(command)) => {
+                all.push(Example { command: command.to_owned(), output: Some(String::new()) })
+            }
+            ("console", None) => {
+                let output = all.last_mut().and_then(|last| last.output.as_mut()).expect("output before a command");
+                output.extend([line, "\n"]);
+            }
+            _ => {}
         }
     }
     all
 }
 
-struct Shell {
+/// Whether a command has printed what the page shows.
+fn matches(shown: &str, printed: &str) -> bool {
+    let Some((start, rest)) = shown.split_once('…') else { return shown == printed };
+    let Some(printed) = printed.strip_prefix(start) else { return false };
+    printed.char_indices().any(|(at, _)| matches(rest, &printed[at..]))
+}
+
+/// A reader's terminal.
+pub(crate) struct Shell {
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
 }
 
 impl Shell {
-    fn start(command: &mut Command) -> Self {
-        command.current_dir(env!("CARGO_MANIFEST_DIR"));
+    /// `command` must run bash.
+    pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (stdin, stdout) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
-        Self { child, stdin, stdout }
+        let mut shell = Self { child, stdin, stdout };
+        // The documentation shows what a terminal gets.
+        shell.run(r#"redis-cli() { command redis-cli --no-raw "$@"; }"#);
+        shell
     }
 
-    /// Runs a line, and returns its standard output.
-    fn run(&mut self, line: &str) -> String {
-        const END: &str = "--- end of output ---";
-        writeln!(self.stdin, "{line}\nprintf '\\n%s\\n' '{END}'").unwrap();
+    /// Types all commands of these sections and their subsections.
+    pub(crate) fn paste(&mut self, document: &'static str, headings: &[&str]) {
+        for heading in headings {
+            let examples = examples(section(document, heading));
+            assert!(!examples.is_empty(), "no command under '{heading}'");
+            examples.iter().for_each(|example| self.check(example));
+        }
+    }
+
+    fn check(&mut self, Example { command, output }: &Example) {
+        assert!(!command.contains(" # "), "zsh takes a pasted comment for arguments: {command}");
+        let printed = self.run(command);
+        if let Some(shown) = output {
+            assert!(matches(shown.trim_end(), &printed), "$ {command}\n{printed}\n— where the page says:\n{shown}");
+        }
+    }
+
+    /// Runs a line, which must succeed, and returns its standard output.
+    pub(crate) fn run(&mut self, line: &str) -> String {
+        const END: &str = "--- exit status ";
+        writeln!(self.stdin, "{{ {line}\n}} </dev/null; printf '\\n%s\\n' \"{END}$?\"").unwrap();
         let mut printed = String::new();
         loop {
-            let mut line = String::new();
-            assert_ne!(self.stdout.read_line(&mut line).unwrap(), 0, "the shell ended");
-            if line.trim_end() == END {
+            let mut next = String::new();
+            assert_ne!(self.stdout.read_line(&mut next).unwrap(), 0, "the shell ended");
+            if let Some(status) = next.strip_prefix(END) {
+                assert_eq!(status.trim_end(), "0", "$ {line}\n{printed}");
                 return printed.replace('\r', "").trim_end().to_owned();
             }
-            printed.push_str(&line);
+            printed.push_str(&next);
         }
     }
 }
@@ -135,16 +133,26 @@ fn tutorial_works_with_processes() {
     let mut build = Command::new("cargo");
     build.args(["build", "--release", "--bin", "causeway"]).envs(unoptimized).current_dir(env!("CARGO_MANIFEST_DIR"));
     assert!(build.status().unwrap().success());
-    let mut shell = Command::new("unshare");
-    shell.args(["--net", "--map-root-user", "bash"]).envs(unoptimized);
-    run_sections(TUTORIAL, &["### Processes", "## Write and read"], &mut shell);
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--map-root-user", "bash"]).envs(unoptimized).current_dir(env!("CARGO_MANIFEST_DIR"));
+    let mut shell = Shell::start(&mut unshare);
+    // The two commands above are those of the `sh` block.
+    let in_namespace = examples(section(TUTORIAL, "### Processes")).into_iter().filter(|it| it.output.is_some());
+    in_namespace.for_each(|example| shell.check(&example));
+    shell.paste(TUTORIAL, &["## Write and read"]);
 }
 
 #[test]
 fn blocks_are_read_as_they_are_typed() {
-    let text =
-        "text\n```console\n$ one\n1\n2\n$ two\n```\n$ not this\n```sh\n$ nor this\n```\n```console\n$ three\n3\n```\n";
-    let expected = [("one", "1\n2"), ("two", ""), ("three", "3")];
-    let expected = expected.map(|(command, expected)| Typed { command: command.into(), expected: expected.into() });
-    assert_eq!(typed(text), expected);
+    let text = "```console\n$ one\n1\n2\n$ two \\\n  -b\n```\n$ not this\n```lua\nnor this\n```\n```sh\nthree\n```\n";
+    let expected = [("one", Some("1\n2\n")), ("two   -b", Some("")), ("three", None)];
+    let expected =
+        expected.map(|(command, output)| Example { command: command.into(), output: output.map(Into::into) });
+    assert_eq!(examples(text), expected);
+}
+
+#[test]
+fn ellipsis_stands_for_any_text() {
+    assert!(matches("a…c…[0]", "abbcd[0]"));
+    assert!(!matches("a…c…[0]", "abbcd[0,1]") && !matches("a…c", "bc") && !matches("a", "ab"));
 }

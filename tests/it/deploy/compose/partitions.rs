@@ -1,19 +1,10 @@
 //! Partitions and kills.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::cluster::{ALL, Cluster, NODES, address, docker, iptables, median};
-use crate::repo::readme::{README, run_sections};
 use crate::support::{PATIENCE, until};
-
-#[test]
-#[ignore = "needs Docker"]
-fn readme_partition_works_as_typed() {
-    let _cluster = Cluster::fresh();
-    run_sections(README, &["## Run it", "## Try a partition", "## Connect a Redis client"], &mut Command::new("bash"));
-}
 
 /// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
 /// nodes have everything, also if node0 comes back with another address.

@@ -7,10 +7,11 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Instant;
 
-use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has};
-use crate::repo::readme::{README, TUTORIAL, lines_to_type, run_sections};
+use serde_json::Value;
+
+use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has, volume_at};
+use crate::repo::readme::{README, Shell, TUTORIAL};
 use crate::support::{setting, until};
 
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
@@ -19,24 +20,28 @@ const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md"
 const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
 const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
 
-/// A fresh clone of the repository.
+/// A fresh clone of the repository, and a shell in it.
 struct Clone {
     directory: PathBuf,
-    /// The command to use for `docker compose`.
-    compose: String,
+    shell: Shell,
 }
 
 impl Clone {
     fn fresh() -> Self {
-        Self { directory: setting("CAUSEWAY_TEST_CLONE").into(), compose: setting("CAUSEWAY_TEST_COMPOSE_COMMAND") }
+        // With its default, the commands would delete the data of a user's cluster.
+        setting("COMPOSE_PROJECT_NAME");
+        let directory = PathBuf::from(setting("CAUSEWAY_TEST_CLONE"));
+        let mut shell = Shell::start(Command::new("bash").current_dir(&directory));
+        let compose = setting("CAUSEWAY_TEST_COMPOSE_COMMAND");
+        shell.run(&format!(
+            r#"docker() {{ if [ "$1" = compose ]; then command {compose} "${{@:2}}"; else command docker "$@"; fi; }}"#
+        ));
+        shell.run("docker compose down -v");
+        Self { directory, shell }
     }
 
-    /// Runs a line of the documentation, which must succeed.
-    fn types(&self, line: &str) {
-        let began = Instant::now();
-        let line = line.replace("docker compose", &self.compose);
-        succeed(Command::new("bash").args(["-c", &line]).current_dir(&self.directory));
-        println!("{:5.1} s  {line}", began.elapsed().as_secs_f64());
+    fn types(&mut self, line: &str) {
+        self.shell.run(line);
     }
 
     fn adds(&self, file: &str, line: &str) {
@@ -47,31 +52,30 @@ impl Clone {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
+async fn pasted_readme_leads_to_the_trace_of_the_partition() {
+    let mut clone = Clone::fresh();
+    paste_readme(&mut clone).await;
+    clone.types("docker compose down -v");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn one_command_in_a_fresh_clone_starts_the_cluster() {
-    let clone = Clone::fresh();
+    let mut clone = Clone::fresh();
     let image = setting("CAUSEWAY_IMAGE");
     // The command has to build the image.
     drop(Command::new("docker").args(["rmi", "--force", &image]).output());
-    let up = lines_to_type(README, "## Run it").find(|line| line.starts_with("docker compose up")).unwrap();
-    clone.types(up);
-    until_healthy();
-    until_jaeger_has("/", "<title>Jaeger UI</title>").await;
-
-    type_sections(README, &["## Run it", "## Try a partition", "## Connect a Redis client"]).await;
-    until_jaeger_has("/api/traces?service=node0&limit=20", "\"PUT /keys/{key}\"").await;
-    type_sections(GUIDE, &["## Recipes"]).await;
-    lines_to_type(TUTORIAL, "### Containers").for_each(|line| clone.types(line));
-    until_healthy();
-    type_sections(TUTORIAL, &["### Containers", "## Write and read"]).await;
+    paste_readme(&mut clone).await;
+    clone.shell.paste(TUTORIAL, &["### Containers", "## Write and read"]);
     until_jaeger_has("/api/traces?service=node1&operation=PATCH%20%2Fset&limit=20", "\"replicate node0\"").await;
-    type_sections(FAILOVER, &["## Setting it up"]).await;
-    lines_to_type(REDIS, "## Tools").for_each(|line| clone.types(line));
+    clone.shell.paste(GUIDE, &["## Recipes"]);
+    clone.shell.paste(FAILOVER, &["## Setting it up"]);
+    clone.shell.paste(REDIS, &["## Tools"]);
 
-    stopped_and_started(&clone);
-    built_anew(&clone, &image);
-    with_another_secret(&clone).await;
-    with_a_new_disk(&clone).await;
-    with_ordered_databases(&clone).await;
+    stopped_and_started(&mut clone);
+    built_anew(&mut clone, &image);
+    with_another_secret(&mut clone).await;
+    with_a_new_disk(&mut clone).await;
     clone.types("docker compose down -v");
     let ours = format!("label=com.docker.compose.project={}", setting("COMPOSE_PROJECT_NAME"));
     for what in ["container", "volume", "network"] {
@@ -79,8 +83,37 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     }
 }
 
-async fn type_sections(document: &'static str, headings: &'static [&'static str]) {
-    tokio::task::spawn_blocking(move || run_sections(document, headings, &mut Command::new("bash"))).await.unwrap();
+async fn paste_readme(clone: &mut Clone) {
+    clone.shell.paste(README, &["## Run it", "## Try a partition", "## Connect a Redis client"]);
+    until_jaeger_shows_the_partition().await;
+    clone.shell.paste(README, &["## Ids, locks and queues"]);
+    // A local database would usually give the same replies. At most one of the two nodes is the primary.
+    let metrics = clone.shell.run("curl -sS 'http://127.0.0.1:800[1-2]/metrics'");
+    assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
+}
+
+/// Reloads the README's link until the newest trace has the spans of its picture.
+async fn until_jaeger_shows_the_partition() {
+    let (_, link) = README.split_once("(http://127.0.0.1:16686/search?").unwrap();
+    let url = format!("http://127.0.0.1:16686/api/traces?{}", link.split(')').next().unwrap());
+    let newest = || {
+        let answer = Command::new("curl").args(["-s", &url]).output().unwrap().stdout;
+        let answer: Value = serde_json::from_slice(&answer).ok()?;
+        let traces = answer["data"].as_array()?.iter().filter_map(|trace| trace["spans"].as_array());
+        traces.max_by_key(|spans| spans.iter().filter_map(|span| span["startTime"].as_u64()).min()).cloned()
+    };
+    let is_whole = async || {
+        let spans = newest()?;
+        let named = |name| spans.iter().filter(move |span| span["operationName"] == name);
+        let has_failed = |name| named(name).any(|span| span["tags"].to_string().contains("error.type"));
+        // The README's `sleep` is a lower bound, in microseconds.
+        let covers_cut = |name| named(name).any(|span| span["duration"].as_u64() >= Some(3_000_000));
+        let is_whole = ["replicate node1", "replicate node2"].into_iter().all(covers_cut)
+            && ["push node1", "push node2"].into_iter().all(has_failed)
+            && named("apply").count() == 2;
+        is_whole.then_some(())
+    };
+    until(is_whole, async || format!("the newest trace is {:?}", newest())).await;
 }
 
 /// The ids of the nodes' containers. They change if Compose replaces the containers.
@@ -97,7 +130,7 @@ fn has_its_data() {
     }
 }
 
-fn stopped_and_started(clone: &Clone) {
+fn stopped_and_started(clone: &mut Clone) {
     let before = containers();
     for lines in [&["docker compose up -d"][..], &["docker compose stop", "docker compose start"]] {
         lines.iter().for_each(|line| clone.types(line));
@@ -107,7 +140,7 @@ fn stopped_and_started(clone: &Clone) {
 }
 
 /// A change of the image reaches one node, as docs/operating/upgrading.md upgrades them, and then all.
-fn built_anew(clone: &Clone, image: &str) {
+fn built_anew(clone: &mut Clone, image: &str) {
     clone.adds("Dockerfile", "LABEL edited=yes");
     ["docker compose build", "docker compose up -d node0"].iter().for_each(|line| clone.types(line));
     let of_node = |node| docker(&["inspect", "-f", "{{.Image}}", node]);
@@ -119,9 +152,9 @@ fn built_anew(clone: &Clone, image: &str) {
 }
 
 /// Replaces the secret as docs/operating/security.md says, without a restart.
-async fn with_another_secret(clone: &Clone) {
+async fn with_another_secret(clone: &mut Clone) {
     let before = containers();
-    lines_to_type(SECURITY, "### With Compose").for_each(|line| clone.types(line));
+    clone.shell.paste(SECURITY, &["### With Compose"]);
     let file = clone.directory.join("deploy/secrets/cluster");
     let old = fs::read_to_string(&file).unwrap();
     let new = format!("{}\n", "new".repeat(20));
@@ -142,22 +175,17 @@ async fn with_another_secret(clone: &Clone) {
 }
 
 /// A node that has lost its disk gets all data from the others, with the commands of docs/operating/operations.md.
-async fn with_a_new_disk(clone: &Clone) {
-    lines_to_type(OPERATIONS, "## Replacing a dead node").for_each(|line| clone.types(line));
+async fn with_a_new_disk(clone: &mut Clone) {
+    let of_another_project = format!("{}-other_node1-data", setting("COMPOSE_PROJECT_NAME"));
+    docker(&["volume", "create", &of_another_project]);
+    let created = || docker(&["volume", "inspect", "-f", "{{.CreatedAt}}", &volume_at("node1", "/data")]);
+    let before = created();
+    clone.shell.paste(OPERATIONS, &["## Replacing a dead node"]);
+    // This fails if the page has deleted the volume.
+    docker(&["volume", "rm", &of_another_project]);
+    assert_ne!(created(), before);
     until_healthy();
     let read = ["-s", "http://127.0.0.1:8001/read?key=cart"];
     let has_it = async || (succeed(Command::new("curl").args(read)).stdout == b"both").then_some(());
     until(has_it, async || "node1 did not get the data again".to_owned()).await;
-}
-
-/// A running cluster gets ordered databases with the README's command.
-async fn with_ordered_databases(clone: &Clone) {
-    const HEADING: &str = "## Exact ids, locks and queues";
-    lines_to_type(README, HEADING).for_each(|line| clone.types(line));
-    has_its_data();
-    type_sections(README, &[HEADING]).await;
-    // A local database would usually give the same replies. At most one of the two nodes is the primary.
-    let pages = ["-s", "http://127.0.0.1:8001/metrics", "http://127.0.0.1:8002/metrics"];
-    let metrics = String::from_utf8(succeed(Command::new("curl").args(pages)).stdout).unwrap();
-    assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
 }
