@@ -64,7 +64,7 @@ redis:
   enabled: true
   # The ordered databases (docs/redis/ordered.md): `all`, or a list such as [0, 2]. The same at all sites.
   ordered: none
-  # Refuses their writes unless a majority follows the primary. It needs three nodes or more, of all sites.
+  # Refuses their writes unless a majority follows the primary. Choose it for ids, locks and queues. It needs three nodes or more, of all sites.
   orderedMajority: false
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""

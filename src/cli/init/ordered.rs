@@ -12,10 +12,10 @@ const MIN_MAJORITY_HOSTS: usize = 3;
 /// They apply to a new cluster. An added host gets the settings of the others.
 #[derive(Clone, Debug, Args)]
 pub(super) struct OrderedArgs {
-    /// The Redis databases whose writes run at one primary, for exact ids, locks and queues: all, or a list such as 0,2
+    /// The Redis databases whose writes run at one primary: all, or a list such as 0,2
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     pub(super) ordered: String,
-    /// Refuses these writes unless a majority follows the primary
+    /// Refuses these writes unless a majority follows the primary; choose it for ids, locks and queues
     #[arg(long, conflicts_with = "action")]
     pub(super) ordered_majority: bool,
 }

@@ -33,9 +33,11 @@ eventually() {
   done
 }
 
-for line in "${start[@]:0:4}"; do eval "$line"; done
-# The nodes start while a person types.
-eventually eval "${start[4]}"
+# A reader would interrupt the page's loop if it did not end.
+# shellcheck disable=SC2317
+sleep() { if ((SECONDS < patience)); then command sleep "$@"; else exit 1; fi; }
+eval "$2"
+unset -f sleep
 eval "$clients" >answers
 [ "$(cat answers)" = hellohello ]
 
