@@ -74,7 +74,7 @@ impl StagedKey {
 struct EndWindow {
     /// The whole list or index, from this end.
     range: NameRange,
-    /// All records up to `through`.
+    /// All records up to `through`, but those that the range hides. No pop would take these out.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
@@ -89,7 +89,7 @@ impl EndWindow {
     }
 
     fn write(&mut self, name: &Name, record: &Siblings) {
-        if record.is_empty() {
+        if record.is_empty() || self.range.hides(name, record) {
             self.records.remove(name);
         } else if self.range.contains(name) && !self.range.is_before(&self.through, name) {
             self.records.insert(name.clone(), record.clone());
@@ -304,7 +304,8 @@ impl<'a> StagedRecords<'a> {
         }
         let rest = index.map(|index| windows[index].through.clone()).into_iter().fold(range.clone(), NameRange::after);
         let (mut records, mut through, mut bytes) = (BTreeMap::new(), None, 0);
-        for record in self.joined(key, staged, &rest).take(EndWindow::MAX_RECORDS) {
+        let is_hidden = |record: &Result<_, _>| matches!(record, Ok((name, record)) if range.hides(name, record));
+        for record in self.joined(key, staged, &rest).filter(|record| !is_hidden(record)).take(EndWindow::MAX_RECORDS) {
             let (name, record) = record?;
             bytes += record.size();
             records.insert(through.insert(name).clone(), record);

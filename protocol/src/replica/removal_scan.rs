@@ -110,17 +110,23 @@ impl RemovalScan {
     }
 
     /// Finishes the scan for a trim of this node, which spares so many records, if that is quicker than reading the others.
-    pub(super) fn skip_own_trim(&mut self, count: u64, records: &dyn KeyStates) -> Result<(), Unreadable> {
+    pub(super) fn skip_own_trim(
+        &mut self,
+        count: &RangeInclusive<u64>,
+        records: &dyn KeyStates,
+    ) -> Result<(), Unreadable> {
         let Some((first, last)) = self.mask.removal.spared.clone().map(RangeInclusive::into_inner) else {
             return Ok(());
         };
         let mut taken = Tally::from(records.siblings_in_line(&self.key)?.tally.value_groups(self.kind()));
         // A trim spares all notes.
         let mut groups = taken.groups().iter().filter(|group| !matches!(group.class, RecordClass::Note(_)));
-        if let (Some(&only), None) = (groups.next(), groups.next()) {
-            let count = taken.records() - count;
+        if let (Some(&only), None) = (groups.next(), groups.next())
+            && count.start() == count.end()
+        {
+            let count = taken.records() - count.end();
             taken = Vec::from_iter((count > 0).then_some(RecordGroup { count, ..only })).into();
-        } else if count <= taken.records() / 2 {
+        } else if *count.end() <= taken.records() / 2 {
             for record in records.elements(&self.key, &NameRange::inclusive(first, last)) {
                 let (name, record) = record?;
                 taken.change(self.kind(), record.class(&name), None);

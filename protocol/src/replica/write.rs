@@ -84,7 +84,7 @@ impl Replica {
         *scans = self.scans_for(&prepared.entries, std::mem::take(scans));
         for scan in scans.iter_mut() {
             if let Some(RemovalNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
-                scan.skip_own_trim(*count, &self.overlay.over(states))?;
+                scan.skip_own_trim(count, &self.overlay.over(states))?;
             }
         }
         while !self.advance(scans, states)? {

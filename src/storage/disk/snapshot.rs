@@ -262,7 +262,11 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
-        Ok(self.version.block_counts(key, kind))
+        let Some(counts) = self.version.block_counts(key, kind) else { return Ok(None) };
+        if let Some(since) = counts.needed_life(&self.uncached_in_line(key)?) {
+            self.engine().counts.request(key, kind, since);
+        }
+        Ok(Some(counts))
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

@@ -74,6 +74,26 @@ async fn write_unseen(cluster: &Cluster, ports: [u16; 3], commands: &str) {
     until_newer(&mut here, &mut there).await;
 }
 
+/// Lets the keys that node 0 writes expire while it is cut off, and begins them anew at node 1. Afterwards node 2 is cut off, so no
+/// node may remove the hidden elements.
+async fn hide_elements(
+    cluster: &Cluster,
+    ports: [u16; 3],
+    keys: &[&str],
+    expired: impl FnOnce(&mut Client),
+    anew: impl FnOnce(&mut Client),
+) {
+    let [mut here, mut there, _] = ports.map(Client::connect);
+    cluster.cut_off(0);
+    expired(&mut here);
+    keys.iter().for_each(|key| drop(here.call(&format!("PEXPIRE {key} 1"))));
+    there.until_after(here.time_ms() + 1).await;
+    anew(&mut there);
+    cluster.heal();
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+}
+
 /// Runs the commands one by one on large collections of all types.
 async fn check_unseen_elements_survive(removal: &str) {
     let (cluster, ports) = cluster(&[]).await;
@@ -210,6 +230,22 @@ async fn survivors_of_a_sorted_set_are_ordered_by_their_new_scores() {
     let reads = "ZRANGE z 0 -1 WITHSCORES; ZRANGE z 4 2 BYSCORE REV; ZRANK z e00001; ZCOUNT z 6 +inf; ZCARD z";
     let ordered = ["e00003", "1", "new", "3", "e00002", "4", "e00001", "5"];
     expect_everywhere(&cluster, ports, reads, json!([ordered, ["e00002", "new"], 3, 0, 4])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trim_is_one_write_beside_a_hidden_element() {
+    // A write has room for fewer elements than the trims remove.
+    let (cluster, ports) = cluster(&[("CAUSEWAY_MAX_RESULT_BYTES", "1MiB")]).await;
+    let expired = |client: &mut Client| drop(client.call("XADD s * f old; RPUSH l old"));
+    let anew = |client: &mut Client| {
+        client.call_in_batches("RPUSH l", names(MANY));
+        (0..MANY / 500).for_each(|_| drop(client.call(&["XADD s * f new"; 500].join("; "))));
+    };
+    hide_elements(&cluster, ports, &["s", "l"], expired, anew).await;
+    let id = Client::connect(ports[0]).call("XADD s MAXLEN 1000 * f last");
+    assert_eq!(Client::connect(ports[1]).call("MULTI; LTRIM l -1 -1; EXEC"), json!(["+OK"]));
+    let replies = json!([1_000, [[id, ["f", "last"]]], [names(MANY).last()]]);
+    expect_everywhere(&cluster, ports, "XLEN s; XREVRANGE s + - COUNT 1; LRANGE l 0 -1", replies).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::data_type::CollectionType;
 use super::score::Score;
+use crate::causality::WallMs;
 
 /// The maximum length of a key; no higher limit can be configured. It is the storage engine's limit, less the byte that
 /// other kinds of records put before a key.
@@ -114,11 +115,14 @@ pub struct NameRange {
     pub is_reverse: bool,
     /// Whether the reader needs the records that have only tombstones. If not, a store may leave them out.
     pub has_tombstones: bool,
+    /// When the life began that the reader shows, if the key also has earlier ones. A store may leave out the records that this
+    /// [hides](Self::hides).
+    pub life: Option<WallMs>,
 }
 
 impl NameRange {
     pub fn new(start: Bound<Name>, end: Bound<Name>) -> Self {
-        Self { start, end, is_reverse: false, has_tombstones: false }
+        Self { start, end, is_reverse: false, has_tombstones: false, life: None }
     }
 
     pub fn inclusive(first: Name, last: Name) -> Self {

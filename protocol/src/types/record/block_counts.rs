@@ -27,6 +27,8 @@ pub struct BlockCounts {
     /// The sum of the known counts.
     total: u64,
     min_capacity: u64,
+    /// The values of lives that began earlier are not counted.
+    pub since: WallMs,
     pub(crate) mixed: Option<MixedMembers>,
 }
 
@@ -79,7 +81,15 @@ impl BlockCounts {
     /// Returns one block, whose count is unknown.
     pub fn new(kind: CollectionType, min_capacity: u64) -> Self {
         debug_assert!(kind.is_ordered() && min_capacity >= 2);
-        Self { kind, fences: Arc::default(), counts: vec![UNKNOWN], total: 0, min_capacity, mixed: None }
+        Self {
+            kind,
+            fences: Arc::default(),
+            counts: vec![UNKNOWN],
+            total: 0,
+            min_capacity,
+            since: WallMs(0),
+            mixed: None,
+        }
     }
 
     pub fn kind(&self) -> CollectionType {
@@ -111,9 +121,14 @@ impl BlockCounts {
         self.counts.iter().position(|count| *count > capacity)
     }
 
+    /// Returns when the counted life began, unless all lives count.
+    pub fn life(&self) -> Option<WallMs> {
+        Some(self.since).filter(|since| *since > WallMs(0))
+    }
+
     /// Whether each record in a block is known to be an element.
     pub fn has_only_elements(&self, block: usize) -> bool {
-        self.mixed.is_none() && self.count(block).is_some()
+        self.life().is_none() && self.mixed.is_none() && self.count(block).is_some()
     }
 
     pub(crate) fn fence_after(&self, block: usize) -> Option<Name> {

@@ -3,10 +3,10 @@
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::causality::{Hlc, WallMs};
 use crate::replica::{Replaces, Write};
-use crate::types::CollectionType::{Hash, Set, Stream};
+use crate::types::CollectionType::{Hash, Set, SortedSet, Stream};
 use crate::types::{
     Change, ClientKnowledge, Entry, EntryWriter, ExpiryChange, Horizon, Keyspace, MinProtocol, Name, NewId, NextOp,
-    StreamId, Ttl,
+    Score, StreamId, Ttl,
 };
 
 const SHORT: Ttl = Ttl::Millis(10);
@@ -93,6 +93,20 @@ fn removal_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
     b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, SHORT)));
     let names = removal(b).unwrap().elements.into_iter().map(|element| element.name);
     assert_eq!(Vec::from_iter(names), [Name::new(Hash, b"expired")]);
+}
+
+#[test]
+fn head_of_an_earlier_life_stays_while_the_search_finds_its_scores() {
+    let [a, b] = &mut pair();
+    let add =
+        |keys: &mut Keyspace<'_>| keys.put_score(KEY, b"x", Score::ZERO).and(keys.put_score(KEY, b"y", Score::ZERO));
+    let head = a.run(|keys| add(keys).and(keys.renew(KEY, SHORT))).dot;
+    b.time = b.time.plus(1_000);
+    b.run(add);
+    exchange(a, b);
+    let first = removal_among(a, vec![Name::new(SortedSet, b"x")]).unwrap();
+    assert!(first.elements.len() == 1 && first.replaces.is_empty());
+    assert_eq!(removal_among(a, Vec::new()).unwrap().replaces, [head]);
 }
 
 #[test]

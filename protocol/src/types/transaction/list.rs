@@ -116,21 +116,29 @@ impl Keyspace<'_> {
     }
 
     /// Removes all elements but those with these ranks, without reading the others. Returns `false` and does nothing if the
-    /// caller must remove them one by one: they are few, a peer is older, or the key also has hidden elements. A stream must keep
-    /// all its notes.
+    /// caller must remove them one by one: they are few, a peer is older, or a clearing hides some. A stream must keep all its notes.
+    ///
+    /// The hidden elements that lie beyond a removed one go, too.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
-        if self.op.writable < MinProtocol::V5 || stored.count != Some(stored.records) {
+        if self.op.writable < MinProtocol::V5 || stored.count.is_none() {
             return Ok(false);
         }
         let count = kept.end.saturating_sub(kept.start);
-        let removed = self.len(key, kind)? - count;
+        let length = self.len(key, kind)?;
+        let removed = length - count;
         if removed <= self.op.max_trimmed {
             return Ok(false);
         }
-        let ends = self.ends_of(key, kind, kept)?;
+        let mut ends = self.ends_of(key, kind, kept.clone())?;
         debug_assert_eq!(ends.is_some(), count > 0, "the list has these ranks");
+        if let Some((first, last)) = ends.as_mut().filter(|_| stored.has_earlier_life) {
+            let before = self.stored_within(key, kind, End::First, kept.start.checked_sub(1))?;
+            let after = self.stored_within(key, kind, End::Last, Some(kept.end).filter(|rank| *rank < length))?;
+            *first = before.into_iter().fold(first.clone(), Name::min);
+            *last = after.into_iter().fold(last.clone(), Name::max);
+        }
         let mut draft = self.take_collection_draft(key, kind, Some(stored));
         match ends {
             Some((first, last)) if last.is_note() => {
@@ -149,8 +157,22 @@ impl Keyspace<'_> {
         if ranks.is_empty() {
             return Ok(None);
         }
-        let at = |rank| self.ranked(key, kind, rank..rank + 1)?.1.next().transpose();
-        Ok(at(ranks.start)?.zip(at(ranks.end - 1)?).map(|(first, last)| (first.address, last.address)))
+        Ok(self.address_at(key, kind, ranks.start)?.zip(self.address_at(key, kind, ranks.end - 1)?))
+    }
+
+    fn address_at(&self, key: &str, kind: CollectionType, rank: u64) -> Result<Option<Name>> {
+        Ok(self.ranked(key, kind, rank..rank + 1)?.1.next().transpose()?.map(|element| element.address))
+    }
+
+    /// Returns the address of the first stored record from one end, hidden or not, after the element with the rank `removed`.
+    fn stored_within(&self, key: &str, kind: CollectionType, from: End, removed: Option<u64>) -> Result<Option<Name>> {
+        let mut range = NameRange::of(kind).read_from(from);
+        if let Some(rank) = removed
+            && let Some(address) = self.address_at(key, kind, rank)?
+        {
+            range = range.after(address);
+        }
+        Ok(self.records.elements(key, &range).next().transpose()?.map(|(address, _)| address))
     }
 
     /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and

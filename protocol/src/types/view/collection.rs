@@ -17,7 +17,9 @@ use crate::types::record::{
 pub struct Collection {
     pub kind: CollectionType,
     /// Elements of lives that began earlier are hidden.
-    pub(super) since: WallMs,
+    pub(crate) since: WallMs,
+    /// Whether the key may have such elements.
+    pub(crate) has_earlier_life: bool,
     /// `None` if the elements must be counted, because of `legacy`.
     pub(crate) count: Option<u64>,
     /// How many of them are [notes](Name::is_note).
@@ -68,7 +70,16 @@ impl Collection {
     pub(super) fn whole(kind: CollectionType, since: WallMs, tally: &Tally) -> Self {
         let count = tally.records();
         let notes = tally.notes_since(kind, since);
-        Self { kind, since, count: Some(count), notes, records: count, last_ordinal: 0, legacy: LegacyLayer::default() }
+        Self {
+            kind,
+            since,
+            has_earlier_life: false,
+            count: Some(count),
+            notes,
+            records: count,
+            last_ordinal: 0,
+            legacy: LegacyLayer::default(),
+        }
     }
 
     /// Returns the collection of a life, unless the tally shows that it has no element.
@@ -80,6 +91,7 @@ impl Collection {
         (most > 0).then_some(Self {
             kind,
             since,
+            has_earlier_life: tally.values_before(kind, since) > 0,
             count: is_exact.then_some(most),
             notes,
             records,
@@ -134,10 +146,12 @@ impl Collection {
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
+        // A store can't tell what the legacy layer hides or shows.
+        let life = (self.has_earlier_life && self.count.is_some()).then_some(self.since);
+        let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), life, ..range.clone() };
         if range.is_by_score() && self.records > 0 {
             return self.walk_by_score(key, records, range);
         }
-        let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), ..range.clone() };
         let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
         let collection = self.clone();
         Box::new(join(stored, self.legacy.names_in(range).into_iter(), range.is_reverse).map(move |joined| {

@@ -1,10 +1,26 @@
-//! Which records the [`BlockCounts`] of a store count. A store does not know the life of a key, so it counts the elements that
-//! readers see if no life is hidden.
+//! Which records a store may skip for a reader, and which its [`BlockCounts`] count. It counts the elements of all lives, until a reader
+//! needs those of the last.
 
 use super::collection::Collection;
-use super::scores;
+use super::{heads, scores};
 use crate::causality::WallMs;
-use crate::types::record::{BlockCounts, CollectionType, MixedMembers, Name, Siblings, Tally};
+use crate::types::record::{BlockCounts, CollectionType, MixedMembers, Name, NameRange, Sibling, Siblings, Tally};
+
+/// Whether a record is an element for a reader of the life that began at `since`.
+fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
+    let is_shown = |sibling: &Sibling| sibling.meta().since >= since;
+    match address.score_and_member() {
+        Some((score, _)) => scores::score(record, is_shown) == Some(score),
+        None => record.values().any(is_shown),
+    }
+}
+
+impl NameRange {
+    /// Whether the reader has a [life](Self::life) in which this record is no element.
+    pub fn hides(&self, address: &Name, record: &Siblings) -> bool {
+        self.life.is_some_and(|since| !is_element(address, record, since))
+    }
+}
 
 #[derive(Clone, Copy, PartialEq)]
 enum CountedAs {
@@ -15,12 +31,12 @@ enum CountedAs {
 }
 
 impl CountedAs {
-    fn of(address: &Name, record: &Siblings) -> Self {
+    fn of(address: &Name, record: &Siblings, since: WallMs) -> Self {
         let mut lives = record.values().map(|sibling| sibling.meta().since);
-        let Some(first) = lives.clone().min() else { return Self::Nothing };
+        let Some(first) = lives.clone().filter(|life| *life >= since).min() else { return Self::Nothing };
         if !address.is_by_score() || lives.all(|life| life == first) {
             Self::Element
-        } else if scores::score(record, |_| true) == address.score_and_member().map(|(score, _)| score) {
+        } else if is_element(address, record, since) {
             Self::MixedMember(first)
         } else {
             Self::Nothing
@@ -40,8 +56,8 @@ impl BlockCounts {
         if Self::kind_of(address) != Some(self.kind()) {
             return;
         }
-        let before = CountedAs::of(address, before);
-        let after = CountedAs::of(address, after);
+        let before = CountedAs::of(address, before, self.since);
+        let after = CountedAs::of(address, after, self.since);
         if before == after {
             return;
         }
@@ -55,7 +71,7 @@ impl BlockCounts {
 
     /// Notes a record that a walk has met in a block. Returns whether it counts.
     pub fn note_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
-        let counted = CountedAs::of(address, record);
+        let counted = CountedAs::of(address, record, self.since);
         if self.count(block).is_none() {
             self.add_mixed(counted);
         }
@@ -76,9 +92,17 @@ impl BlockCounts {
         }
     }
 
+    /// Returns the beginning of the life that a store must count, if these counts are of no use to the readers of their key.
+    pub fn needed_life(&self, key: &Siblings) -> Option<WallMs> {
+        let value = heads::collection(key, self.kind())?;
+        let collection = value.collection()?;
+        (collection.count.is_some() && !self.hold_for(collection, &key.tally)).then_some(collection.since)
+    }
+
     /// Whether these counts of a store are those of the elements that a collection shows. `tally` is that of its key.
     pub(crate) fn hold_for(&self, collection: &Collection, tally: &Tally) -> bool {
-        collection.count == Some(tally.values(collection.kind))
+        self.since <= collection.since
+            && collection.count == Some(tally.values_since(collection.kind, self.since))
             && self.mixed.is_none_or(|mixed| mixed.since >= collection.since)
     }
 }

@@ -38,7 +38,9 @@ fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
 pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValue<'_>> {
     let life = last_life(key, kind)?;
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
-    let collection = Collection::stored(kind, life.since, &key.tally, LegacyLayer::new(&key.tally, kind, &heads))?;
+    let mut collection = Collection::stored(kind, life.since, &key.tally, LegacyLayer::new(&key.tally, kind, &heads))?;
+    // The tally does not count the hidden values of an element that is shown.
+    collection.has_earlier_life |= key.heads(kind).count() > heads.len();
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }
 

@@ -3,6 +3,7 @@
 //! A key that has records of elements must have a sibling. So an entry that replaces siblings and leaves such records writes a
 //! tombstone if it has no other value.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::budget::RemovalBudgets;
@@ -17,10 +18,10 @@ use crate::types::view::legacy::old_keys;
 use crate::types::view::{KeyValue, Port, values};
 
 /// What only the writer knows of an entry's bulk removals.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct RemovalNotes {
-    /// How many stored elements a trim spares.
-    pub(crate) spared: Option<u64>,
+    /// How many stored elements a trim spares, at least and at most.
+    pub(crate) spared: Option<RangeInclusive<u64>>,
     /// Whether more elements needed resets than the op could name.
     pub(crate) lacks_resets: bool,
 }

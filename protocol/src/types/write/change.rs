@@ -205,7 +205,7 @@ impl ElementChanges {
 pub(crate) struct ListTrim {
     /// The stored elements outside of this range are removed. It may be empty.
     pub(crate) spared: RangeInclusive<Name>,
-    /// How many stored elements it has.
+    /// How many stored elements it has, at least. Hidden ones may be missing.
     pub(crate) count: u64,
 }
 

@@ -2,7 +2,7 @@
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::{legacy, removal};
-use crate::types::record::{CollectionType, Horizon, MinProtocol, Name, Sibling, Unreadable};
+use crate::types::record::{CollectionType, Horizon, MinProtocol, Name, Sibling, Unreadable, Value};
 use crate::types::view::DueGarbage;
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
@@ -36,8 +36,11 @@ pub(super) fn remove(
     let takes_last_element = tally.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
-    let mut replacement =
-        entry.next.discard(key, |sibling| is_spent(sibling) || garbage.takes_from_key(key, sibling, &tally));
+    // Only its head tells of an earlier life's scores in members that are shown. So it goes when the search finds no more.
+    let may_have_scores = takes_elements && tally.values(CollectionType::SortedSet) > 0;
+    let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
+    let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &tally) && !waits(sibling);
+    let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
     // The horizon decides, as it did for the tombstone.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.majority || key.has_part_of(reset));
     if replacement.dots.is_empty() && !takes_elements {

@@ -6,6 +6,7 @@ use super::builder::EntryBuilder;
 use super::change::{ElementChanges, ListTrim};
 use super::legacy::clearing::ClearingPlan;
 use crate::types::record::{BulkRemoval, CollectionType, MinProtocol, Name, NameRange, ResetNeed, Unreadable};
+use crate::types::view::Collection;
 
 /// Removes the elements of all types that the client has seen, but those in `changes`. If these continue a collection, it
 /// loses only what they have trimmed.
@@ -15,7 +16,7 @@ pub(super) fn remove_collections(
 ) -> Result<(), Unreadable> {
     for kind in CollectionType::ALL {
         match changes.filter(|changes| changes.kind == kind) {
-            Some(ElementChanges { continued: Some(_), trim: Some(trim), .. }) => write_trim(entry, kind, trim),
+            Some(ElementChanges { continued: Some(stored), trim: Some(trim), .. }) => write_trim(entry, stored, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
             _ if entry.siblings.tally.values(kind) == 0 => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
@@ -29,12 +30,13 @@ pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType)
     CollectionRemoval::new(kind, Remover::Node, None).write_in_bulk(entry)
 }
 
-fn write_trim(entry: &mut EntryBuilder<'_>, kind: CollectionType, ListTrim { spared, count }: &ListTrim) {
+fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spared, count }: &ListTrim) {
     debug_assert!(entry.writable >= MinProtocol::V5 && entry.seen.context.is_none());
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
-    entry.removals.push(BulkRemoval { kind, seen: entry.seen.seen_ops(), spared, is_total });
-    entry.notes.spared = Some(*count);
+    entry.removals.push(BulkRemoval { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
+    let hidden = entry.siblings.tally.values_before(stored.kind, stored.since);
+    entry.notes.spared = Some(*count..=count + hidden);
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -2,14 +2,21 @@
 //! records it. Later listings read around it, in both directions. A write into the range cuts it. A bulk removal records
 //! its ranges at once.
 //!
+//! A [`ShownListing`] does the same for the hidden elements of a collection.
+//!
 //! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
+
+mod hidden;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub(crate) use hidden::ShownListing;
 use parking_lot::Mutex;
+
+use crate::causality::WallMs;
 
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
@@ -63,6 +70,8 @@ struct EmptyRange {
     keeps: KeptPart,
     /// About how many records bulk removals took from it.
     removed: u64,
+    /// If it has one, the range is empty only for the readers of this life.
+    life: Option<WallMs>,
 }
 
 /// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
@@ -89,30 +98,36 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 }
 
 impl RangeState {
-    /// Records a range, merged with those that it overlaps or adjoins.
-    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64) {
+    /// Records a range, merged with those that it overlaps or adjoins. It replaces those of another life.
+    fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64, life: Option<WallMs>) {
         if start >= end {
             return;
         }
         if let Some((before, other)) = self.ranges.range::<[u8], _>(up_to(&start)).next_back()
             && other.end >= start
         {
-            // With a later position, older snapshots could not use it.
-            if other.end >= end {
+            if other.life != life {
+                self.ranges.remove(&before.clone());
+            } else if other.end >= end {
+                // With a later position, older snapshots could not use it.
                 return;
+            } else {
+                start.clone_from(before);
             }
-            start.clone_from(before);
         }
         while let Some(neighbour) = self.ranges.range::<Vec<u8>, _>(&start..=&end).next().map(|(key, _)| key.clone())
             && let Some(other) = self.ranges.remove(&neighbour)
         {
-            (end, since) = (end.max(other.end), since.max(other.since));
-            removed += other.removed;
+            if other.life == life {
+                (end, since) = (end.max(other.end), since.max(other.since));
+                removed += other.removed;
+            }
         }
-        if removed > 0 {
+        // No compaction drops hidden records.
+        if removed > 0 && life.is_none() {
             self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
-        self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed });
+        self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed, life });
     }
 
     fn write(&mut self, key: &[u8]) {
@@ -136,7 +151,7 @@ impl RangeState {
             _ => (KeptPart::Lower, KeptPart::Upper),
         };
         if range.keeps != KeptPart::Upper && *start < *key {
-            self.insert(start, EmptyRange { end: key.to_vec(), since: range.since, keeps: lower, removed });
+            self.insert(start, EmptyRange { end: key.to_vec(), keeps: lower, removed, ..range });
         }
         if range.keeps != KeptPart::Lower && successor(key) < range.end {
             self.insert(successor(key), EmptyRange { keeps: upper, removed, ..range });
@@ -153,9 +168,9 @@ impl RangeState {
     }
 
     /// Takes the first part off `rest` that the snapshot at `position` may have keys in. Also returns whether it skipped a range.
-    fn next_part(&self, rest: &mut Keys, is_reverse: bool, position: u64) -> (Keys, bool) {
+    fn next_part(&self, rest: &mut Keys, is_reverse: bool, position: u64, life: Option<WallMs>) -> (Keys, bool) {
         let mut part = rest.clone();
-        let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position;
+        let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position && range.life == life;
         if is_reverse {
             let before = self.ranges.range::<Vec<u8>, _>(..&rest.end).rev();
             for (start, range) in before.take_while(|(_, range)| range.end > rest.start).filter(is_valid) {
@@ -193,7 +208,7 @@ impl EmptyRanges {
     /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
     pub(crate) fn removed(&self, position: u64, keys: Keys, records: u64) {
         if records >= MIN_REMOVED {
-            self.0.lock().record(keys, position, records);
+            self.0.lock().record(keys, position, records, None);
         }
     }
 
@@ -220,6 +235,7 @@ pub(crate) struct Listing<R, I> {
     read: R,
     is_reverse: bool,
     position: u64,
+    life: Option<WallMs>,
     part: Option<I>,
     /// The keys after those of `part`.
     rest: Keys,
@@ -248,7 +264,7 @@ impl<R, I> Listing<R, I> {
             Recording { id, ahead: keys.clone(), found: 0, min_scan: MIN_SCAN }
         });
         drop(state);
-        Self { ranges, read, is_reverse, position, part: None, rest: keys, recording }
+        Self { ranges, read, is_reverse, position, life: None, part: None, rest: keys, recording }
     }
 
     /// Returns the keys between the last one that was found and the next, or the end of the listing.
@@ -264,11 +280,13 @@ impl<R, I> Listing<R, I> {
 
     fn record(&self, crossed: Keys, removed: u64) {
         let mut state = self.ranges.0.lock();
-        match self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone()) {
-            None => state.record(crossed, self.position, removed),
+        let written = self.recording.as_ref().and_then(|it| state.listings.get(&it.id)?.written.clone());
+        let mut record = |keys, removed| state.record(keys, self.position, removed, self.life);
+        match written {
+            None => record(crossed, removed),
             Some(written) => {
-                state.record(crossed.start.clone()..written.start.min(crossed.end.clone()), self.position, removed / 2);
-                state.record(written.end.max(crossed.start)..crossed.end, self.position, removed / 2);
+                record(crossed.start.clone()..written.start.min(crossed.end.clone()), removed / 2);
+                record(written.end.max(crossed.start)..crossed.end, removed / 2);
             }
         }
     }
@@ -294,6 +312,23 @@ impl<R, I> Listing<R, I> {
     }
 }
 
+impl<R: FnMut(Range<&[u8]>) -> I, I: Iterator> Listing<R, I> {
+    /// Returns the next record, and how many ranges were skipped before it.
+    fn advance(&mut self) -> (Option<I::Item>, u64) {
+        let mut skips = 0;
+        loop {
+            let next = self.part.as_mut().and_then(Iterator::next);
+            if next.is_some() || self.rest.is_empty() {
+                return (next, skips);
+            }
+            let (part, skipped) =
+                self.ranges.0.lock().next_part(&mut self.rest, self.is_reverse, self.position, self.life);
+            skips += u64::from(skipped);
+            self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
+        }
+    }
+}
+
 impl<K, V, E, R, I> Iterator for Listing<R, I>
 where
     K: AsRef<[u8]>,
@@ -304,16 +339,8 @@ where
 
     fn next(&mut self) -> Option<Self::Item> {
         let timer = self.recording.as_ref().map(|recording| (Instant::now(), recording.min_scan));
-        let mut has_skipped = false;
-        let next = loop {
-            let next = self.part.as_mut().and_then(Iterator::next);
-            if next.is_some() || self.rest.is_empty() {
-                break next;
-            }
-            let (part, skipped) = self.ranges.0.lock().next_part(&mut self.rest, self.is_reverse, self.position);
-            has_skipped |= skipped;
-            self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
-        };
+        let (next, skips) = self.advance();
+        let has_skipped = skips > 0;
         let (Some((began, min_scan)), Ok(found)) = (timer, next.as_ref().map(Result::as_ref).transpose()) else {
             self.stop_recording();
             return next;

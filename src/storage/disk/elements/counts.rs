@@ -3,6 +3,9 @@
 //!
 //! All counts are in memory, at less than a byte for an element with a short name, and each read version has its own. The changed
 //! ones are saved with each checkpoint, and a replay corrects them like any write.
+//!
+//! The counts include hidden elements until a reader needs those of the last life. These are not saved, because format 9 has no place
+//! for a life.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,13 +14,14 @@ use parking_lot::Mutex;
 
 use super::layout::{ElementPlace, ElementPrefix};
 use super::read::ElementWalk;
+use crate::causality::WallMs;
 use crate::format;
 use crate::replica::{AppliedRemoval, RecordChange};
 use crate::storage::StorageError;
 use crate::storage::disk::engine::read_versions::ReadVersion;
 use crate::storage::disk::engine::{Engine, EngineWrite};
 use crate::storage::disk::record::{RecordKey, RecordRange};
-use crate::types::{BlockCounts, BlockCut, CollectionType, Siblings};
+use crate::types::{BlockCounts, BlockCut, CollectionType, NameRange, Siblings};
 
 /// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
 const MIN_BLOCKS: u64 = 2;
@@ -34,15 +38,23 @@ pub(crate) struct CountsUpkeep {
     unsaved: Mutex<BTreeSet<CountsId>>,
     /// The counts that have blocks to walk over.
     unfinished: Mutex<BTreeSet<CountsId>>,
+    /// The counts that readers need for another life, with its beginning.
+    requested: Mutex<BTreeMap<CountsId, WallMs>>,
 }
 
 impl CountsUpkeep {
     pub(crate) fn new(min_capacity: u64) -> Self {
-        Self { min_capacity, unsaved: Mutex::default(), unfinished: Mutex::default() }
+        Self { min_capacity, unsaved: Mutex::default(), unfinished: Mutex::default(), requested: Mutex::default() }
     }
 
     pub(crate) fn unfinished(&self) -> usize {
-        self.unfinished.lock().len()
+        let requested = self.requested.lock().len();
+        requested + self.unfinished.lock().len()
+    }
+
+    /// Lets the task that sweeps count a collection again, without the lives that began before `since`.
+    pub(crate) fn request(&self, key: &str, kind: CollectionType, since: WallMs) {
+        self.requested.lock().insert((ElementPrefix::new(key), kind), since);
     }
 }
 
@@ -121,8 +133,17 @@ impl Engine {
         }
     }
 
-    /// Walks over some blocks that the writes have left. Returns `false` if there are none. Call between writes.
+    /// Walks over some blocks that readers have requested or writes have left. Returns `false` if there are none. Call between writes.
     pub(crate) fn continue_counts(&self) -> bool {
+        let requested = self.counts.requested.lock().pop_first();
+        if let Some((id, since)) = requested {
+            if self.versions.elements().counts.get(&id).is_some_and(|counts| counts.since != since) {
+                let mut counts = BlockCounts::new(id.1, self.counts.min_capacity);
+                counts.since = since;
+                self.walk_and_store(id, counts, 0);
+            }
+            return true;
+        }
         let Some(id) = self.counts.unfinished.lock().pop_first() else { return false };
         if let Some(counts) = self.versions.elements().counts.get(&id) {
             self.walk_and_store(id, BlockCounts::clone(counts), 0);
@@ -143,8 +164,10 @@ impl Engine {
                 break;
             }
         }
+        // Without the counts of a life, the next write would count its hidden elements again.
+        let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
-            if counts.total() <= counts.capacity() && counts.next_to_walk().is_none() {
+            if counts.total() <= few && counts.next_to_walk().is_none() {
                 state.counts.remove_mut(&id);
             } else {
                 state.counts.insert_mut(id.clone(), counts.into());
@@ -164,7 +187,8 @@ impl Engine {
         let walk = ElementWalk::new(self, &self.now(), prefix.clone());
         let must_decode = walk.is_masked() || !counts.has_only_elements(block);
         let capacity = counts.capacity();
-        let mut records = walk.undecoded(self, &counts.range(block));
+        let range = NameRange { life: counts.life(), ..counts.range(block) };
+        let mut records = walk.undecoded(self, &range);
         let mut cuts = Vec::new();
         let mut before = 0;
         let mut since_cut = 0;
@@ -189,7 +213,10 @@ impl Engine {
             counts.set(block, Some(before));
         }
         counts.split(block, &cuts);
-        counts.join_if_small(block);
+        // An empty first block would join the rest, and the next walk would begin at the same hidden records.
+        if is_at_end || block > 0 || before > 0 {
+            counts.join_if_small(block);
+        }
         Ok(())
     }
 
@@ -197,7 +224,10 @@ impl Engine {
     pub(crate) fn save_counts(&self, write: &EngineWrite, position: u64) {
         let all = &write.before.elements.counts;
         for id in std::mem::take(&mut *self.counts.unsaved.lock()) {
-            let encoded = all.get(&id).map(|counts| format::block_counts::encode(counts));
+            let encoded = all.get(&id).map(|counts| match counts.life() {
+                Some(_) => format::block_counts::encode(&BlockCounts::new(id.1, self.counts.min_capacity)),
+                None => format::block_counts::encode(counts),
+            });
             write.put(&RecordKey::Counts(id.1, id.0.as_bytes()).encode(), encoded.as_deref());
         }
         if !all.is_empty() {

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use itertools::Itertools;
+use itertools::{Either, Itertools};
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::KeyMasks;
 use crate::format;
 use crate::storage::StorageError;
-use crate::storage::disk::caches::empty_ranges::Listing;
+use crate::storage::disk::caches::empty_ranges::{Listing, ShownListing};
 use crate::storage::disk::engine::read_versions::ReadVersion;
 use crate::storage::disk::engine::tree_reader::TreeReader;
 use crate::storage::disk::engine::{Engine, UserKey, UserValue};
@@ -35,16 +35,16 @@ impl Engine {
     ) -> StoredElements {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
-        let values = walk.prefix.values(names);
         // A range that is known to have no values may still have tombstones, until a sweep has moved them.
         let is_settled = version.elements.layout == ElementLayout::Format9 && walk.masks.is_empty();
         let values: StoredElements = if names.has_tombstones && !is_settled {
+            let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
         } else {
-            let walk = walk.clone();
-            let read = move |part: Range<&[u8]>| walk.read(part, is_reverse, false);
-            let listing = Listing::new(self.element_gaps.clone(), values, is_reverse, version.seqno, read);
-            Box::new(listing.map_ok(|(_, element)| element))
+            let (reader, range) = (walk.clone(), names.clone());
+            let read = move |part: Range<&[u8]>| reader.read(part, is_reverse, false);
+            let is_hidden = move |_: &UserKey, (name, record): &(Name, Siblings)| range.hides(name, record);
+            Box::new(walk.listing(self, names, read, is_hidden).map_ok(|(_, element)| element))
         };
         if !names.has_tombstones {
             return values;
@@ -129,14 +129,41 @@ impl ElementWalk {
         !self.masks.is_empty()
     }
 
-    /// Iterates upwards over the engine's records in a range. It skips the known gaps, but no other record that is masked.
-    pub(super) fn undecoded(
+    /// Iterates upwards over the engine's records in a range. It skips the known gaps and runs, but no other record that is
+    /// masked or hidden.
+    pub(super) fn undecoded<'a>(
+        &'a self,
+        engine: &Engine,
+        names: &'a NameRange,
+    ) -> impl Iterator<Item = Result<(UserKey, UserValue)>> + use<'a> {
+        let read = |part: Range<&[u8]>| self.reader.range(&self.version, part, false);
+        let is_hidden = |stored: &UserKey, bytes: &UserValue| {
+            self.decode(stored, bytes).is_ok_and(|(name, record)| names.hides(&name, &record))
+        };
+        self.listing(engine, names, read, is_hidden)
+    }
+
+    /// Reads a range around its known gaps. For the reader of a life, it also leaves out the known runs of hidden records.
+    fn listing<V, R, I, H>(
         &self,
         engine: &Engine,
         names: &NameRange,
-    ) -> impl Iterator<Item = Result<(UserKey, UserValue)>> + use<'_> {
-        let read = |part: Range<&[u8]>| self.reader.range(&self.version, part, false);
-        Listing::new(engine.element_gaps.clone(), self.prefix.values(names), false, self.version.seqno, read)
+        read: R,
+        is_hidden: H,
+    ) -> impl Iterator<Item = Result<(UserKey, V)>> + use<V, R, I, H>
+    where
+        R: FnMut(Range<&[u8]>) -> I + Clone,
+        I: Iterator<Item = Result<(UserKey, V)>>,
+        H: Fn(&UserKey, &V) -> bool,
+    {
+        let (gaps, keys) = (engine.element_gaps.clone(), self.prefix.values(names));
+        let (is_reverse, seqno) = (names.is_reverse, self.version.seqno);
+        let Some(life) = names.life else { return Either::Left(Listing::new(gaps, keys, is_reverse, seqno, read)) };
+        let around_gaps = move |part: Range<&[u8]>| {
+            Listing::new(gaps.clone(), part.start.into()..part.end.into(), is_reverse, seqno, read.clone())
+        };
+        let around_runs = Listing::new(engine.hidden_runs.clone(), keys, is_reverse, seqno, around_gaps);
+        Either::Right(ShownListing::new(around_runs, life, is_hidden))
     }
 
     /// Returns what the masks leave of a record.

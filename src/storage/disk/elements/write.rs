@@ -56,7 +56,9 @@ impl Engine {
                 prefix.change(write.before.elements.layout, name, before, after, |key, value| write.put(key, value));
             }
             let written = changes.iter().filter(|change| change.after.has_value());
-            self.element_gaps.written(write.visible_from(), written.map(|change| prefix.value(&change.name)));
+            for ranges in [&self.element_gaps, &self.hidden_runs] {
+                ranges.written(write.visible_from(), written.clone().map(|change| prefix.value(&change.name)));
+            }
         }
     }
 }

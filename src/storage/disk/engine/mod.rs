@@ -72,6 +72,8 @@ pub(crate) struct Engine {
     pub(super) versions: ReadVersions,
     /// The ranges of elements that have no values, by sequence numbers.
     pub(super) element_gaps: Arc<EmptyRanges>,
+    /// The ranges of elements that have only hidden values.
+    pub(super) hidden_runs: Arc<EmptyRanges>,
     pub(super) sweeps: SweepQueue,
     pub(super) counts: CountsUpkeep,
     write_buffer_bytes: u64,
@@ -150,6 +152,7 @@ impl Engine {
             seqno,
             versions,
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
+            hidden_runs: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
             sweeps: SweepQueue::default(),
             counts: CountsUpkeep::new(options.block_elements),
             write_buffer_bytes,

@@ -1,6 +1,7 @@
 //! Ranks by block counts, with real replicas on real stores that have tiny blocks.
 
 mod costs;
+mod hidden;
 mod model;
 
 use std::cell::Cell;

@@ -80,6 +80,13 @@ impl FactLog {
         self.0.iter_mut().filter(move |it| it.source.is_in(remover.held()))
     }
 
+    /// Makes the facts uncertain that the remover held but may not have shown.
+    pub(super) fn doubt_hidden(&mut self, remover: StreamExecution, is_taken: impl Fn(&StreamFact) -> bool) {
+        let hidden_before = self.held(remover.held()).hidden_before;
+        let hidden = self.seen_by(remover).filter(|it| it.source.now < hidden_before && is_taken(&it.fact));
+        hidden.for_each(|it| it.doubted_by |= remover.bit());
+    }
+
     pub(super) fn remove_all(&mut self, remover: StreamExecution) {
         self.seen_by(remover).for_each(|it| it.removed_by |= remover.bit());
     }

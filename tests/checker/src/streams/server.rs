@@ -105,6 +105,8 @@ impl StreamServer<'_> {
     fn trim(&mut self, count: usize) -> StreamReply {
         for id in Vec::from_iter(self.stream().entries.keys().copied().take(count)) {
             self.remove_entry(id);
+            // If these had been shown, the trim would have taken them first.
+            self.log.doubt_hidden(self.execution, |fact| matches!(fact, StreamFact::Entry(other, _) if *other < id));
         }
         StreamReply::Count(count)
     }

@@ -1,9 +1,9 @@
-//! No command walks over removed elements. The measure is the bytes that a node reads from its tables.
+//! No command walks over removed or hidden elements. The measure is the bytes that a node reads from its tables.
 
 use serde_json::json;
 
-use super::{MANY, increment_fields};
-use crate::redis::client::Client;
+use super::{MANY, hide_elements, increment_fields};
+use crate::redis::client::{Client, is_error};
 use crate::redis::cluster;
 use crate::redis::costs::{SMALL_CACHE, measured};
 use crate::support::process::Process;
@@ -72,4 +72,39 @@ async fn hgetall_reads_no_tombstones() {
     };
     let ((), bytes) = measured(&cluster.nodes[0], rounds).await;
     assert!(bytes < MAX_READ_BYTES, "{ROUNDS} rounds read {bytes} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn commands_do_not_read_hidden_elements_again() {
+    let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
+    let expired = |client: &mut Client| {
+        client.call_in_batches("HSET h", long_names().map(|name| format!("{name} 1")));
+        client.call_in_batches("SADD s", long_names());
+        client.call_in_batches("ZADD z", long_names().map(|name| format!("1 {name}")));
+        client.call_in_batches("RPUSH l", long_names());
+        let entries = Vec::from_iter(long_names().map(|name| format!("XADD x * f {name}")));
+        entries.chunks(500).for_each(|batch| drop(client.call(&batch.join("; "))));
+    };
+    let anew = |client: &mut Client| drop(client.call("HSET h a 1; SADD s a; ZADD z 3 a; RPUSH l a; XADD x * f a"));
+    hide_elements(&cluster, ports, &["h", "s", "z", "l", "x"], expired, anew).await;
+    for (node, port) in cluster.nodes.iter().zip(ports).take(2) {
+        let mut client = Client::connect(port);
+        flush(node, &mut client).await;
+        for commands in [
+            "HGETALL h; HSCAN h 0; HRANDFIELD h",
+            "SMEMBERS s; SSCAN s 0; SRANDMEMBER s",
+            "ZADD z 2 b; ZRANK z a; ZCOUNT z 0 9; ZRANGEBYLEX z - +; ZPOPMIN z",
+            "RPUSH l a; LINDEX l 0; LPOS l b; LPOP l",
+            "XADD x MAXLEN 1 * f a; XRANGE x - +; XREAD STREAMS x 0",
+        ] {
+            let rounds = async || assert!((0..ROUNDS).all(|_| !client.pipeline(commands).iter().any(is_error)));
+            let ((), bytes) = measured(node, rounds).await;
+            assert!(bytes < MAX_READ_BYTES, "{ROUNDS} rounds of {commands} read {bytes} bytes");
+        }
+        client.expect(
+            "HKEYS h; SMEMBERS s; ZRANGE z 0 -1; LRANGE l 0 -1; XLEN x",
+            json!([["a"], ["a"], ["a"], ["a"], 1]),
+        );
+    }
 }

@@ -99,7 +99,7 @@ fn queues_and_stacks_read_each_tombstone_only_a_few_times() {
 fn ranges_are_bounded_and_the_newest_stay() {
     let mut state = RangeState { max_ranges: MAX_RANGES, ..RangeState::default() };
     for since in 0..5 * MAX_RANGES as u64 {
-        state.record(since.to_be_bytes().to_vec()..successor(&since.to_be_bytes()), since, 0);
+        state.record(since.to_be_bytes().to_vec()..successor(&since.to_be_bytes()), since, 0, None);
         assert!(state.ranges.len() <= MAX_RANGES);
         assert!(state.ranges.contains_key(&since.saturating_sub(100).to_be_bytes()[..]));
     }

@@ -29,7 +29,7 @@ fn at(keys: &Keyspace<'_>, kind: CollectionType, rank: u64) -> Element {
     keys.ranked(KEY, kind, rank..rank + 1).unwrap().1.next().unwrap().unwrap()
 }
 
-fn has_cheap_ranks(node: &mut RankingNode, kind: CollectionType) -> bool {
+pub(super) fn has_cheap_ranks(node: &mut RankingNode, kind: CollectionType) -> bool {
     let read = node.stage(|keys| {
         let middle = keys.len(KEY, kind).unwrap() / 2;
         assert_eq!(keys.rank(KEY, kind, &at(keys, kind, middle).name), Ok(Some(middle)));
@@ -37,7 +37,7 @@ fn has_cheap_ranks(node: &mut RankingNode, kind: CollectionType) -> bool {
     read < 150
 }
 
-fn flush(node: &RankingNode) {
+pub(super) fn flush(node: &RankingNode) {
     let keys = keys(&node.store);
     keys.engine().seal(&node.replica.checkpoint());
     keys.engine().compactor.wait_for_flush().unwrap();
