@@ -1,7 +1,7 @@
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::causality::{NodeId, WallMs};
 use crate::types::{
-    DeliveryLimits, GroupName, GroupStart, Keyspace, KeyspaceError, NewId, PendingEntry, StreamId, Ttl,
+    CollectionType, DeliveryLimits, GroupName, GroupStart, Keyspace, KeyspaceError, NewId, PendingEntry, StreamId, Ttl,
 };
 
 const GROUP: GroupName = GroupName { key: KEY, name: b"g" };
@@ -91,13 +91,30 @@ fn new_start_of_a_group_wins_against_a_concurrent_delivery() {
 }
 
 #[test]
-fn group_that_outlives_a_delete_delivers_ids_that_are_given_again() {
+fn concurrent_creations_keep_the_archived_deliveries_of_both() {
     let [mut here, mut there] = pair();
-    here.run(|keys| start(keys).and_then(|()| add(keys, 5)));
+    for (node, times) in [(&mut here, [1, 2]), (&mut there, [3, 4])] {
+        node.run(start);
+        times.into_iter().for_each(|ms| add_after_restart(node, ms));
+        assert_eq!(deliver(node, b"c"), times);
+    }
     exchange(&mut here, &mut there);
-    here.run(|keys| keys.delete(KEY));
-    here.run(|keys| add(keys, 1));
-    assert_eq!(deliver(&mut there, b"c"), [5]);
+    for ms in [5, 6] {
+        here.run(|keys| add(keys, ms));
+        assert_eq!(deliver(&mut here, b"c"), [ms]);
+    }
+}
+
+#[test]
+fn group_without_a_creation_delivers_until_it_is_made_anew() {
+    /// The name and the value with which release 0.4.0 creates the group at 0.
+    const NOTE: [&[u8]; 2] = [b"\x04g", b"\x84\x82\0\0\x82\0\0\x82\x80\xf4\0"];
+    let [mut here, mut there] = pair();
+    here.run(|keys| add(keys, 1).and_then(|()| keys.put_element(KEY, CollectionType::Stream, NOTE[0], NOTE[1])));
+    exchange(&mut here, &mut there);
+    assert_eq!(deliver(&mut there, b"c"), [1]);
+    here.run(|keys| keys.destroy_group(GROUP, usize::MAX));
+    here.run(start);
     exchange(&mut here, &mut there);
     assert_eq!(deliver(&mut there, b"c"), [1]);
 }
@@ -156,7 +173,10 @@ fn consuming_and_removing_entries_count_as_removals() {
 #[test]
 fn records_have_their_golden_bytes() {
     let [_, mut node] = pair();
-    node.run(start);
+    node.run(|keys| {
+        keys.op.id = 10;
+        start(keys)
+    });
     for ms in [1, 2] {
         node.run(|keys| {
             (keys.op.id, keys.op.process) = (10 + ms, 20 + ms);
@@ -166,7 +186,7 @@ fn records_have_their_golden_bytes() {
     deliver(&mut node, b"c");
     let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
     let mut text = format!("key {}\n", hex(&crate::format::siblings::encode(&node.records.key)));
-    for element in node.elements(crate::types::CollectionType::Stream) {
+    for element in node.elements(CollectionType::Stream) {
         text += &format!("{} {}\n", hex(element.address.as_bytes()), hex(&element.value));
     }
     assert!(text == include_str!("stream-records.txt"), "the records are:\n{text}");

@@ -31,6 +31,19 @@ pub(super) struct ElementSlot<'a> {
     ordinal: u64,
 }
 
+impl ElementSlot<'_> {
+    /// Returns the concurrent values of a note, before any merge.
+    pub(super) fn concurrent_values(&self) -> Vec<&[u8]> {
+        match (&self.continued, &self.value) {
+            (Some(stream), Some(_)) if self.edit.is_none() => {
+                let shown = self.stored.iter().filter(|sibling| stream.shows(sibling));
+                shown.filter_map(|sibling| Some(sibling.value.string()?.as_bytes())).collect()
+            }
+            (_, value) => Vec::from_iter(value.as_deref()),
+        }
+    }
+}
+
 /// What a command makes of an element.
 pub(super) struct NewElement {
     /// `None` removes it.

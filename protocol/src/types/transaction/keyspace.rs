@@ -14,7 +14,7 @@ use super::meter::{Meter, OpSize, Supervisor};
 use super::ranks::LastCounts;
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
-use crate::types::record::{Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl};
+use crate::types::record::{CollectionType, Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl};
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
@@ -218,6 +218,9 @@ impl<'a> Keyspace<'a> {
         self.delete_stored(to)?;
         for element in elements {
             self.write_element(to, collection.kind, &element.name, NewElement::written(Some(&element.value), None))?;
+        }
+        if collection.kind == CollectionType::Stream {
+            self.copy_groups(from, to)?;
         }
         if let Some(Draft { item: Some(copied), .. }) = self.drafts.get_mut(to) {
             copied.expiry = expiry;

@@ -74,7 +74,7 @@ fn create(call: &mut Call, at: GroupName, start: GroupStart, entries_read: Optio
     if call.keys.group(at)?.is_some() {
         return Err(coded("BUSYGROUP", "Consumer Group name already exists"));
     }
-    // A claim may have outlived a concurrent removal of its group.
+    // A read or a claim may have outlived a concurrent removal of its group.
     if clear(call, at)? {
         call.keys.start_group(at, start, entries_read)?;
     }

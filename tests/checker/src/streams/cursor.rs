@@ -9,6 +9,8 @@ use super::{StreamVerdict, require};
 /// How far a group has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupCursor {
+    /// The numbers of the facts that have created the group. Concurrent creations merge.
+    creations: BTreeSet<usize>,
     /// Bounds on the number of `SETID`s since the group was created. Of concurrent cursors, those with the most count.
     least_moves: u32,
     most_moves: u32,
@@ -18,9 +20,18 @@ pub(super) struct GroupCursor {
 }
 
 impl GroupCursor {
+    pub(super) fn created_by(fact: usize) -> Self {
+        Self { creations: [fact].into(), ..Self::default() }
+    }
+
     /// Returns the cursor after a `SETID`.
-    pub(super) fn moved(&self) -> Self {
-        Self { least_moves: self.least_moves + 1, most_moves: self.most_moves + 1, ..Self::default() }
+    pub(super) fn moved(self) -> Self {
+        let Self { creations, least_moves, most_moves, .. } = self;
+        Self { creations, least_moves: least_moves + 1, most_moves: most_moves + 1, ..Self::default() }
+    }
+
+    pub(super) fn has_several_creations(&self) -> bool {
+        self.creations.len() > 1
     }
 
     pub(super) fn skip(&mut self, fact: usize) {
@@ -38,23 +49,35 @@ fn skips(fact: &StreamFact, id: EntryId, tag: EntryTag) -> bool {
 }
 
 impl HeldFacts<'_> {
-    /// Merges the concurrent cursors of a group.
-    pub(super) fn cursor(self, group: u8) -> GroupCursor {
-        let cursors = Vec::from_iter(self.possible().filter_map(|it| match &it.fact {
+    /// Returns the cursors of a group that may count, each with whether it certainly does. That of a removed group does not.
+    fn cursors(self, group: u8) -> Vec<(GroupCursor, bool)> {
+        let mut cursors = Vec::from_iter(self.possible().filter_map(|it| match &it.fact {
             StreamFact::InGroup(name, GroupFact::Cursor(cursor)) if *name == group => {
-                Some((cursor, self.is_certain(it)))
+                let is_created = cursor.creations.iter().all(|number| self.is_certain(self.get(*number)));
+                Some((cursor.clone(), is_created && self.is_certain(it)))
             }
             _ => None,
         }));
+        // Exception `merged-groups`.
+        if cursors.iter().any(|(_, is_certain)| *is_certain) {
+            cursors.retain(|(cursor, _)| cursor.creations.iter().any(|number| self.is_possible(self.get(*number))));
+        }
+        cursors
+    }
+
+    /// Merges the concurrent cursors of a group.
+    pub(super) fn cursor(self, group: u8) -> GroupCursor {
+        let cursors = self.cursors(group);
         let mut merged = GroupCursor::default();
-        for &(cursor, is_certain) in &cursors {
+        for &(ref cursor, is_certain) in &cursors {
             merged.most_moves = merged.most_moves.max(cursor.most_moves);
             if is_certain {
                 merged.least_moves = merged.least_moves.max(cursor.least_moves);
             }
         }
-        for &(cursor, is_certain) in &cursors {
+        for &(ref cursor, is_certain) in &cursors {
             if cursor.most_moves >= merged.least_moves {
+                merged.creations.extend(&cursor.creations);
                 merged.may_skip.extend(&cursor.may_skip);
             }
             if cursors.len() == 1 || (is_certain && cursor.least_moves == merged.most_moves) {
@@ -70,7 +93,7 @@ impl HeldFacts<'_> {
         let cursor = self.cursor(group);
         for (&id, &tag) in &listing.entries {
             if batch.entries.contains(&(id, tag)) {
-                // Exception `outlived-removal`: a removed fact permits to skip an entry, but does not demand it.
+                // Exception `merged-groups`: a removed fact permits to skip an entry, but does not demand it.
                 let mut reasons = cursor.must_skip.iter().map(|number| self.get(*number));
                 let reason = reasons.find(|it| self.is_certain(it) && skips(&it.fact, id, tag));
                 require(reason.is_none(), "delivered-once", (id, reason))?;

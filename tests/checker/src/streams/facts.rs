@@ -22,6 +22,7 @@ pub(super) enum StreamFact {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum GroupFact {
     /// The group exists.
+    Creation,
     Cursor(GroupCursor),
     /// The group has delivered the entry, or has started after it.
     Passed(EntryTag),
@@ -103,6 +104,11 @@ impl FactLog {
         }
     }
 
+    /// Makes facts uncertain that a command may have replaced.
+    pub(super) fn doubt(&mut self, writer: StreamExecution, is_taken: impl Fn(&StreamFact) -> bool) {
+        self.seen_by(writer).filter(|it| is_taken(&it.fact)).for_each(|it| it.doubted_by |= writer.bit());
+    }
+
     /// Exception `expired-key`.
     pub(super) fn remove_garbage(&mut self, remover: StreamExecution, is_live: bool) {
         let before = if is_live { self.held(remover.past).hidden_before } else { Millis::MAX };
@@ -125,7 +131,11 @@ impl<'a> HeldFacts<'a> {
     }
 
     pub(super) fn possible(self) -> impl Iterator<Item = &'a StatedFact> + Clone {
-        self.stated().filter(move |it| it.removed_by & self.ops == 0)
+        self.stated().filter(move |it| self.is_possible(it))
+    }
+
+    pub(super) fn is_possible(self, stated: &StatedFact) -> bool {
+        stated.removed_by & self.ops == 0
     }
 
     pub(super) fn certain(self) -> impl Iterator<Item = &'a StatedFact> {

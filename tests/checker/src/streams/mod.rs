@@ -15,8 +15,8 @@
 //! | exception | what stays inexact |
 //! |---|---|
 //! | `same-id` | A group may pass an entry while a newer one with the same id hides it. |
-//! | `empty-stream` | `XDEL` and `XGROUP` may leave an empty stream after a concurrent `DEL`. |
-//! | `outlived-removal` | A read keeps its group against a concurrent removal; an empty read may. The group may repeat the deliveries that the removal had seen. |
+//! | `empty-stream` | `XDEL`, `XGROUP` and reads of a group may leave an empty stream after a concurrent `DEL`. |
+//! | `merged-groups` | Concurrent creations are one group. If a removal had seen only some of them, the group stays. It may then repeat deliveries, or skip what a removed group skips. |
 
 mod cursor;
 mod facts;

@@ -146,7 +146,8 @@ impl StreamServer<'_> {
         }
         self.remove_in(group, |_| true);
         self.stream().groups.insert(group, GroupListing::default());
-        self.start(group, GroupCursor::default(), start)
+        let creation = self.state_in(group, GroupFact::Creation);
+        self.start(group, GroupCursor::created_by(creation), start)
     }
 
     fn in_group(&mut self, group: u8, command: GroupCommand, reply: &StreamReply) -> Result<StreamReply, Violation> {
@@ -216,7 +217,12 @@ impl StreamServer<'_> {
             cursor.skip(self.state_in(group, GroupFact::Passed(*tag)));
         }
         if batch.entries.is_empty() {
-            // Exception `outlived-removal`: the read may have passed removed entries.
+            // The read may have passed removed entries, and so have written the group.
+            if cursor.has_several_creations() {
+                let is_cursor =
+                    |it: &_| matches!(it, StreamFact::InGroup(name, GroupFact::Cursor(_)) if *name == group);
+                self.log.doubt(self.execution, is_cursor);
+            }
             self.log.allow(self.execution, StreamFact::InGroup(group, GroupFact::Cursor(cursor)));
         } else {
             self.put_cursor(group, cursor);

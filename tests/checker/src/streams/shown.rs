@@ -67,7 +67,7 @@ impl HeldFacts<'_> {
         };
         judge(&StreamFact::proves_stream, listing)?;
         for group in listing.groups.keys() {
-            judge(&|fact| matches!(fact, StreamFact::InGroup(name, GroupFact::Cursor(_)) if name == group), group)?;
+            judge(&|fact| *fact == StreamFact::InGroup(*group, GroupFact::Creation), group)?;
         }
         shown.iter().try_for_each(|shown| judge(&|fact| fact == shown, shown))
     }
@@ -77,7 +77,7 @@ impl HeldFacts<'_> {
             match &stated.fact {
                 StreamFact::LastId(id) => require(*id <= listing.last_id, "ids-grow", stated)?,
                 StreamFact::InGroup(group, fact) if !listing.groups.contains_key(group) => {
-                    require(!matches!(fact, GroupFact::Cursor(_)), "nothing-lost", stated)?;
+                    require(*fact != GroupFact::Creation, "nothing-lost", stated)?;
                 }
                 fact @ (StreamFact::Entry(..)
                 | StreamFact::InGroup(_, GroupFact::Consumer(_) | GroupFact::Pending(..)))

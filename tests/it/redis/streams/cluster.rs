@@ -8,9 +8,10 @@ use tempfile::TempDir;
 use super::{SMALL_PARTS, add_many, deliver, values};
 use crate::operations::commands::ask;
 use crate::redis::blocking::waiters;
-use crate::redis::client::{Client, assert_error};
+use crate::redis::client::{Client, assert_error, is_error};
 use crate::redis::forwarding::OrderedNodes;
 use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
+use crate::support::cluster::Cluster;
 
 fn lag(client: &mut Client) -> u64 {
     client.call("XINFO GROUPS s")[0][11].as_u64().unwrap()
@@ -95,4 +96,46 @@ async fn ordered_database_gives_each_entry_to_one_consumer_of_any_node() {
     }
     producer.call("XGROUP DESTROY s g");
     waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), "NOGROUP"));
+}
+
+/// Lets node 2 deliver the entries `a` and `b` of the group `g`, while it lacks the commands of node 0.
+async fn read_beside(cluster: &Cluster, ports: [u16; 3], before: &str, commands: &str) {
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    here.call(&format!("FLUSHALL; XADD s 11 f a; XADD s 12 f b; XGROUP CREATE s g 0; {before}"));
+    here.call("XREADGROUP GROUP g earlier COUNT 1 STREAMS s >");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    assert!(!here.pipeline(commands).iter().any(is_error), "{commands}");
+    assert_eq!(deliver(&mut there), ["b"]);
+    cluster.heal();
+    cluster.until_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_group_starts_where_it_was_told_despite_a_concurrent_read() {
+    let (cluster, ports) = cluster(&[]).await;
+    let mut there = Client::connect(ports[2]);
+    let copied = "XADD t 1 f a; XGROUP CREATE t g 0";
+    for (before, commands, wanted) in [
+        ("PING", "XGROUP DESTROY s g; XGROUP CREATE s g 0", &["a", "b"][..]),
+        ("XGROUP SETID s g 10", "XGROUP DESTROY s g; XGROUP CREATE s g 11", &["b"]),
+        ("XGROUP SETID s g 10", "XGROUP SETID s g 0", &["a", "b"]),
+        ("XGROUP SETID s g 10", "DEL s; XGROUP CREATE s g 0 MKSTREAM; XADD s 1 f new", &["new"]),
+        (&format!("XGROUP SETID s g 10; {copied}"), "RENAME t s", &["a"]),
+    ] {
+        read_beside(&cluster, ports, before, commands).await;
+        assert_eq!(deliver(&mut there), wanted, "{commands}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_group_stays_away_despite_a_concurrent_read() {
+    let (cluster, ports) = cluster(&[]).await;
+    let mut there = Client::connect(ports[2]);
+    for (removal, replay) in [("XGROUP DESTROY s g", &["a", "b"][..]), ("DEL s; XADD s 1 f new", &["new"])] {
+        read_beside(&cluster, ports, "PING", removal).await;
+        expect_everywhere(&cluster, ports, "XINFO GROUPS s", json!([[]])).await;
+        there.expect("XGROUP CREATE s g 0; XINFO CONSUMERS s g; XPENDING s g - + 9", json!(["+OK", [], []]));
+        assert_eq!(deliver(&mut there), replay);
+    }
 }

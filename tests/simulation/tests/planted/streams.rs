@@ -5,6 +5,7 @@ use crate::bugs::{Bug, at, one};
 const ID: &str = "protocol/src/types/record/stream/id.rs";
 const NOTES: &str = "protocol/src/types/record/stream/notes.rs";
 const DELIVERY: &str = "protocol/src/types/transaction/stream/delivery.rs";
+const GROUPS: &str = "protocol/src/types/transaction/stream/groups.rs";
 const STREAM: &str = "protocol/src/types/transaction/stream/mod.rs";
 
 pub(crate) const STREAM_BUGS: &[Bug] = &[
@@ -12,4 +13,6 @@ pub(crate) const STREAM_BUGS: &[Bug] = &[
     one("lanes-of-earlier-processes-ignored", &[at(STREAM, "«recent.has_archive»", "false")]),
     one("group-passes-the-end-of-a-lane", &[at(DELIVERY, "«self.lane.last <= reached»", "false")]),
     one("concurrent-delivery-forgotten", &[at(NOTES, "«self.positions.merged(&other.positions)»", "other.positions")]),
+    one("removed-group-moves-the-new-one", &[at(GROUPS, "«values.iter().any(is_current)»", "false")]),
+    one("read-keeps-a-removed-group", &[at(GROUPS, "«value.creation() == 0»", "true")]),
 ];

@@ -29,7 +29,8 @@ pub(crate) enum NoteKind {
     Consumer = 5,
     /// By #group and id, a [`PendingEntry`].
     Pending = 6,
-    /// By #group, #consumer and id, nothing. It finds the pending entries of one consumer.
+    /// By #group, #consumer and id, nothing. It finds the pending entries of one consumer. By #group alone, the group's
+    /// [creation](ConsumerGroup::creation): under this kind, release 0.4.0 also removes it with its group, and only then.
     Assignment = 7,
 }
 
@@ -90,7 +91,7 @@ pub struct ConsumerGroup {
     pub(crate) floor: StreamId,
     #[n(2)]
     pub(crate) positions: Lanes,
-    /// How often a client has set the group's id. That wins against concurrent reads.
+    /// The upper half is the [creation](Self::creation), and the lower half counts the [moves](Self::moves).
     #[n(3)]
     pub(crate) epoch: u64,
     /// As Redis counts them.
@@ -127,15 +128,29 @@ impl StreamState {
 }
 
 impl ConsumerGroup {
-    fn merged(self, other: Self) -> Self {
-        match self.epoch.cmp(&other.epoch) {
+    pub(crate) fn first_epoch(creation: u32) -> u64 {
+        u64::from(creation) << u32::BITS
+    }
+
+    /// Returns a random number that tells the group from others with its name; 0 if release 0.4.0 has created it.
+    pub(crate) fn creation(&self) -> u32 {
+        (self.epoch >> u32::BITS) as u32
+    }
+
+    /// Returns how often a client has set the group's id. That wins against concurrent reads.
+    fn moves(&self) -> u32 {
+        self.epoch as u32
+    }
+
+    pub(crate) fn merged(self, other: Self) -> Self {
+        match self.moves().cmp(&other.moves()) {
             Ordering::Greater => self,
             Ordering::Less => other,
             Ordering::Equal => Self {
                 last_id: self.last_id.max(other.last_id),
                 floor: self.floor.max(other.floor),
                 positions: self.positions.merged(&other.positions),
-                epoch: self.epoch,
+                epoch: self.epoch.max(other.epoch),
                 entries_read: self.entries_read.max(other.entries_read),
             },
         }
@@ -164,7 +179,8 @@ pub(crate) fn decode_note<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> 
     minicbor::decode(bytes).ok()
 }
 
-/// Merges concurrent values, which come oldest first. Returns `None` if the newest holds as it is.
+/// Merges concurrent values, which come oldest first. Returns `None` if the newest holds as it is. Only a transaction can merge
+/// the values of a group, because that takes a second note.
 pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     fn reduce<T: Encode<()> + for<'b> Decode<'b, ()>>(values: &[&[u8]], merge: fn(T, T) -> T) -> Option<Vec<u8>> {
         Some(encode_note(&values.iter().copied().filter_map(decode_note).reduce(merge)?))
@@ -172,8 +188,7 @@ pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     match kind {
         NoteKind::State => reduce(values, StreamState::merged),
         NoteKind::Archive => reduce(values, |one: Lanes, other| one.merged(&other)),
-        NoteKind::Group => reduce(values, ConsumerGroup::merged),
         NoteKind::Pending => reduce(values, PendingEntry::merged),
-        NoteKind::Writer | NoteKind::Consumer | NoteKind::Assignment => None,
+        NoteKind::Writer | NoteKind::Group | NoteKind::Consumer | NoteKind::Assignment => None,
     }
 }

@@ -1,12 +1,24 @@
 //! Consumer groups and their consumers.
+//!
+//! Each read writes the note of its group, so a concurrent removal does not take that value. Therefore `XGROUP CREATE` writes a
+//! second note, which nothing writes again: the *creation*. A value of the group counts only while its creation exists.
+//!
+//! ```text
+//! op   command                its node had   creation   group
+//! a1   XGROUP CREATE s g 0                   a1: 7      a1: creation 7, no positions
+//! b1   XREADGROUP gets 5      a1             a1: 7      b1: creation 7, at 5
+//! a2   XGROUP DESTROY s g     a1                        b1, which does not count
+//! a3   XGROUP CREATE s g 0    a1, a2         a3: 4      b1; a3: creation 4, no positions
+//! ```
 
 use std::sync::Arc;
 
 use super::decoded;
 use crate::types::record::CollectionType::Stream;
-use crate::types::record::{ConsumerGroup, Lanes, NoteKind, StreamId, name_hash};
+use crate::types::record::{Cause, ConsumerGroup, Lanes, NoteKind, StreamId, name_hash};
 use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
+use crate::types::view::Element;
 
 /// Names a group, which need not exist.
 #[derive(Clone, Copy)]
@@ -25,6 +37,10 @@ impl GroupName<'_> {
         kind.name(&[&name_hash(self.name), rest])
     }
 
+    fn creation(self) -> Vec<u8> {
+        self.note(NoteKind::Assignment, &[])
+    }
+
     fn archive(self, group: &ConsumerGroup) -> Vec<u8> {
         self.note(NoteKind::Archive, &group.epoch.to_be_bytes())
     }
@@ -40,7 +56,29 @@ pub enum GroupStart {
 
 impl Keyspace<'_> {
     pub fn group(&self, at: GroupName<'_>) -> Result<Option<ConsumerGroup>> {
-        self.note(at.key, &at.own_note())
+        let creations: Vec<u32> = self.concurrent_notes(at.key, &at.creation())?;
+        let mut values: Vec<ConsumerGroup> = self.concurrent_notes(at.key, &at.own_note())?;
+        let is_current = |value: &ConsumerGroup| creations.contains(&value.creation());
+        if values.iter().any(is_current) {
+            values.retain(is_current);
+        } else if creations.is_empty() {
+            // The groups of release 0.4.0 have no such note.
+            values.retain(|value| value.creation() == 0);
+        }
+        // Concurrent creations merge into one group with one number, and it lasts while any of them exists.
+        if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
+            for value in &mut values {
+                value.positions = self.all_positions(at, value)?;
+            }
+        }
+        Ok(values.into_iter().reduce(ConsumerGroup::merged))
+    }
+
+    /// Writes the creation of a group, and returns its first epoch.
+    fn put_creation(&mut self, at: GroupName<'_>) -> Result<u64> {
+        let creation = (self.op.id as u32).max(1);
+        self.put_note(at.key, &at.creation(), &creation)?;
+        Ok(ConsumerGroup::first_epoch(creation))
     }
 
     pub(super) fn put_group(&mut self, at: GroupName<'_>, mut group: ConsumerGroup) -> Result<()> {
@@ -54,7 +92,11 @@ impl Keyspace<'_> {
 
     /// Iterates over the groups of a stream, by name.
     pub fn groups(&self, key: &str) -> Result<impl Iterator<Item = Result<(Arc<[u8]>, ConsumerGroup)>>> {
-        self.named_notes(key, NoteKind::Group.name(&[]))
+        let read = move |note: Result<(Arc<[u8]>, ConsumerGroup)>| {
+            let (name, _) = note?;
+            Ok(self.group(GroupName { key, name: &name })?.map(|group| (name, group)))
+        };
+        Ok(self.named_notes(key, NoteKind::Group.name(&[]))?.map(read).filter_map(Result::transpose))
     }
 
     /// Iterates over the consumers of a group by name, each with the cluster time at which it was last seen.
@@ -76,8 +118,11 @@ impl Keyspace<'_> {
     /// Sets where a group goes on. Creates the group and its stream if they are missing.
     pub fn start_group(&mut self, at: GroupName<'_>, start: GroupStart, entries_read: Option<i64>) -> Result<()> {
         self.keep_stream(at.key)?;
-        self.remove_notes(at.key, &at.note(NoteKind::Archive, &[]), usize::MAX)?;
-        let epoch = self.group(at)?.map_or(0, |group| group.epoch + 1);
+        let epoch = match self.group(at)? {
+            Some(group) => group.epoch + 1,
+            None => self.put_creation(at)?,
+        };
+        self.remove_notes(at, NoteKind::Archive, usize::MAX)?;
         let mut group = ConsumerGroup { epoch, entries_read, ..ConsumerGroup::default() };
         match start {
             GroupStart::Unseen => {
@@ -91,6 +136,20 @@ impl Keyspace<'_> {
             }
         }
         self.put_group(at, group)
+    }
+
+    /// Makes the groups of a stream anew, as those of another stream are. So a concurrent read of an overwritten stream does not
+    /// move them.
+    pub(in crate::types::transaction) fn copy_groups(&mut self, from: &str, to: &str) -> Result<()> {
+        let groups = self.groups(from)?.collect::<Result<Vec<_>>>()?;
+        for (name, mut group) in groups {
+            let copy = GroupName { key: to, name: &name };
+            group.positions = self.all_positions(GroupName { key: from, name: &name }, &group)?;
+            group.epoch = self.put_creation(copy)?;
+            self.remove_notes(copy, NoteKind::Archive, usize::MAX)?;
+            self.put_group(copy, group)?;
+        }
+        Ok(())
     }
 
     /// Lets a group skip all entries up to an id, unless it has come that far.
@@ -114,14 +173,26 @@ impl Keyspace<'_> {
     pub fn destroy_group(&mut self, at: GroupName<'_>, mut most: usize) -> Result<bool> {
         self.keep_stream(at.key)?;
         for kind in [NoteKind::Pending, NoteKind::Assignment, NoteKind::Consumer] {
-            most -= self.remove_notes(at.key, &at.note(kind, &[]), most)?;
+            most -= self.remove_notes(at, kind, most)?;
         }
         if most == 0 {
             return Ok(false);
         }
-        self.remove_notes(at.key, &at.note(NoteKind::Archive, &[]), usize::MAX)?;
+        self.remove_notes(at, NoteKind::Archive, usize::MAX)?;
+        self.remove_element(at.key, Stream, &at.creation())?;
         self.remove_element(at.key, Stream, &at.own_note())?;
         Ok(true)
+    }
+
+    /// Removes at most so many notes of a group, but not its creation. Returns their number. They get no keyspace notifications.
+    fn remove_notes(&mut self, at: GroupName<'_>, kind: NoteKind, most: usize) -> Result<usize> {
+        let creation = at.creation();
+        let is_taken = |note: &Result<Element>| !note.as_ref().is_ok_and(|note| *note.name == *creation);
+        let notes = self.notes(at.key, &at.note(kind, &[]))?.filter(is_taken).take(most).collect::<Result<Vec<_>>>()?;
+        for note in &notes {
+            self.remove_element_for(Some(Cause::Trim), at.key, Stream, &note.name)?;
+        }
+        Ok(notes.len())
     }
 
     pub fn has_consumer(&self, at: GroupName<'_>, consumer: &[u8]) -> Result<bool> {

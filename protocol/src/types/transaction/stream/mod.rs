@@ -15,7 +15,7 @@ use super::elements::{Elements, NewElement};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Result};
 use crate::types::record::CollectionType::Stream;
-use crate::types::record::{Cause, Lanes, Name, NameRange, StreamId, decode_note, encode_note};
+use crate::types::record::{Lanes, Name, NameRange, StreamId, decode_note, encode_note};
 
 pub use delivery::{DeliveryLimits, GroupDelivery};
 pub use entries::NewId;
@@ -37,21 +37,16 @@ impl Keyspace<'_> {
         self.element(key, Stream, name)?.as_deref().map(decoded).transpose()
     }
 
+    fn concurrent_notes<T: for<'b> Decode<'b, ()>>(&self, key: &str, name: &[u8]) -> Result<Vec<T>> {
+        self.find_element(key, Stream, name)?.concurrent_values().into_iter().map(decoded).collect()
+    }
+
     fn notes(&self, key: &str, prefix: &[u8]) -> Result<Elements<'_>> {
         self.elements(key, Stream, &NameRange::with_prefix(Stream, prefix))
     }
 
     fn put_note(&mut self, key: &str, name: &[u8], note: &impl Encode<()>) -> Result<()> {
         self.write_element(key, Stream, name, NewElement::written(Some(&encode_note(note)), None)).map(drop)
-    }
-
-    /// Removes at most so many notes with a prefix, and returns their number. They get no keyspace notifications.
-    fn remove_notes(&mut self, key: &str, prefix: &[u8], most: usize) -> Result<usize> {
-        let notes = self.notes(key, prefix)?.take(most).collect::<Result<Vec<_>>>()?;
-        for note in &notes {
-            self.remove_element_for(Some(Cause::Trim), key, Stream, &note.name)?;
-        }
-        Ok(notes.len())
     }
 
     /// Returns the lanes of a note together with those of its archive.
