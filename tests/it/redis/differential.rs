@@ -212,11 +212,6 @@ async fn compare_at_follower(commands: usize) {
         if round.contains(&"multi".to_owned()) {
             // A transaction with `AUTH` and an ordered write is refused, unlike in Redis.
             round.retain(|command| name_of(command) != "auth");
-            // With one of these, the primary could add to a local stream. A stream with entries of two nodes always
-            // knows the lag of its groups, unlike in Redis.
-            if round.iter().any(|command| matches!(&*name_of(command), "select" | "move" | "copy" | "flushall")) {
-                round.retain(|command| name_of(command) != "xadd");
-            }
         }
         // Only node 0 chooses the sequence numbers of Redis, and any node may be the primary.
         for command in round.iter_mut().filter(|command| name_of(command) == "xadd") {

@@ -71,6 +71,32 @@ async fn consumers_stop_waiting_without_their_group_and_readers_go_on() {
     }
 }
 
+/// Valkey 9.1 gives the same numbers, except in the last three cases: its lag is not 0 there.
+#[tokio::test]
+async fn lag_leaves_out_the_removed_entries_that_a_group_has_passed() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    for (change, count, read_and_lag) in [
+        ("XTRIM s MAXLEN 3", 1, json!([7, 2])),
+        ("XTRIM s MAXLEN 3", 9, json!([9, 0])),
+        ("XTRIM s MAXLEN 6", 1, json!([4, 5])),
+        ("XTRIM s MAXLEN 7", 1, json!([3, 6])),
+        ("XTRIM s MAXLEN 8", 1, json!([3, 6])),
+        ("XDEL s 3", 1, json!([null, null])),
+        ("XDEL s 3", 9, json!([9, 0])),
+        ("XDEL s 9", 9, json!([null, 0])),
+        ("XTRIM s MAXLEN 0", 9, json!([9, 0])),
+        ("XGROUP SETID s g 5 ENTRIESREAD 2", 9, json!([9, 0])),
+    ] {
+        client.call("DEL s; XGROUP CREATE s g 0 MKSTREAM");
+        client.call(&Vec::from_iter((1..=9).map(|id| format!("XADD s {id} f v"))).join("; "));
+        client.call(&format!("XREADGROUP GROUP g c COUNT 2 STREAMS s >; {change}"));
+        client.call(&format!("XREADGROUP GROUP g c COUNT {count} STREAMS s >"));
+        let group = &client.call("XINFO GROUPS s")[0];
+        assert_eq!(json!([group[9], group[11]]), read_and_lag, "{change}, then {count}");
+    }
+}
+
 #[tokio::test]
 async fn many_pending_entries_come_and_go_in_parts() {
     let node = RedisNode::start(&[SMALL_PARTS]).await;

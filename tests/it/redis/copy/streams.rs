@@ -99,6 +99,18 @@ async fn stream_larger_than_a_request_or_a_reply_is_copied() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn group_that_has_read_what_a_cap_left_is_copied_without_a_lag() {
+    let (node, redis) = (RedisNode::start(&[]).await, RealRedis::start(&[]).await);
+    let mut client = node.client();
+    client.call("XGROUP CREATE s g 0 MKSTREAM; XADD s * f v; XREADGROUP GROUP g c STREAMS s >");
+    client.call(&["XADD s MAXLEN 100 * f v"; 999].join("; "));
+    client.call("XREADGROUP GROUP g c STREAMS s >");
+    copy_and_compare(node.port, redis.port);
+    assert_eq!(field(&redis.client().call("XINFO GROUPS s")[0], "lag"), 0);
+}
+
+#[tokio::test]
 async fn stream_over_a_limit_is_named_and_leaves_no_part() {
     let (from, to) = (RedisNode::start(&[]).await, RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "1000")]).await);
     for (key, count) in [("short", 1), ("paged", 300)] {

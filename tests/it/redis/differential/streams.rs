@@ -1,5 +1,7 @@
 //! Long histories of streams, which the mix of all commands seldom reaches.
 
+use std::iter::repeat_with;
+
 use serde_json::{Value, json};
 
 use super::{Servers, compare};
@@ -18,10 +20,14 @@ pub(super) fn with_rounded_idle_times(reply: &Value) -> Value {
     reply
 }
 
-/// Drops the times and the size of Redis' tree from a reply of `XINFO`.
+/// After a command with one of these words, Redis 7.0 can be wrong about the lag of a group.
+const SPOIL_LAG: [&str; 7] = ["xdel", "xtrim", "maxlen", "minid", "xsetid", "entriesread", "lastid"];
+
+/// Drops the times and the size of Redis' tree from a reply of `XINFO`. It also drops the lag: see [`SPOIL_LAG`].
 pub(super) fn without_times_and_tree(reply: &Value) -> Value {
     let field = |name: &str, value| match name {
         "idle" | "radix-tree-keys" | "radix-tree-nodes" => json!(Value::is_u64(value)),
+        "entries-read" | "lag" => Value::Null,
         _ => without_times_and_tree(value),
     };
     match reply {
@@ -44,12 +50,21 @@ async fn compare_histories(commands: usize) {
         let mut history =
             vec![format!("hello {}", 2 + episode % 2), "flushall".into(), "xgroup create x g 0 mkstream".into()];
         compare(&mut clients, &history, false).unwrap();
+        let compares_lag = episode % 3 == 0;
+        let is_wanted = |command: &String| {
+            !compares_lag || !command.split(' ').any(|word| SPOIL_LAG.contains(&&*word.to_lowercase()))
+        };
         for length in [1, 1, 3, 15].repeat(10) {
-            let commands = Vec::from_iter((0..length).map(|_| generator.stream_command()));
+            let commands =
+                repeat_with(|| generator.stream_command()).filter(is_wanted).take(length).collect::<Vec<_>>();
             if let Err(difference) = compare(&mut clients, &commands, false) {
                 panic!("{difference}\nafter {history:?}");
             }
             history.extend(commands);
+            if compares_lag {
+                let [ours, theirs] = clients.each_mut().map(|client| client.pipeline("XINFO GROUPS x; XINFO GROUPS w"));
+                assert_eq!(ours, theirs, "after {history:?}");
+            }
         }
     }
 }

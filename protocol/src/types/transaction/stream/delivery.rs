@@ -112,7 +112,7 @@ impl Keyspace<'_> {
         for open in open.iter().filter(|open| open.next <= reached) {
             group.positions.raise(open.position_at(reached));
         }
-        self.count_read(at.key, &state, &mut group, &delivery.entries)?;
+        self.count_read(at.key, &mut group, &delivery.entries)?;
         self.put_group(at, group)?;
         Ok(delivery)
     }

@@ -1,5 +1,7 @@
 //! How far a group is behind. Redis derives that from the group's last id, and gives up if entries after it were deleted. If several
 //! nodes add entries, one id does not tell which are delivered, so the lanes count them.
+//!
+//! As in Valkey 9, the entries that a group has read include the removed ones that it has passed.
 
 use super::delivery::OpenLane;
 use super::groups::GroupName;
@@ -67,28 +69,24 @@ impl Keyspace<'_> {
             let lag = present.min(open.iter().map(OpenLane::rest).sum()).cast_signed();
             return Ok(GroupLag { entries_read: Some(added.wrapping_sub(lag)), lag: Some(lag) });
         }
+        if open.is_empty() && group.last_id <= stream.state.last_id {
+            return Ok(GroupLag { entries_read: group.entries_read.map(|_| added), lag: Some(0) });
+        }
         let counted = group.entries_read.filter(|_| added != 0 && !stream.has_hole_from(group.last_id));
         let read = counted.or(stream.added_through(group.last_id));
         Ok(GroupLag { entries_read: group.entries_read, lag: read.map(|read| added.wrapping_sub(read)) })
     }
 
     /// Updates what Redis knows of a group that has delivered these entries.
-    pub(super) fn count_read(
-        &self,
-        key: &str,
-        state: &StreamState,
-        group: &mut ConsumerGroup,
-        entries: &[Element],
-    ) -> Result<()> {
-        let Some(first) = entries.first() else { return Ok(()) };
-        let only_counts = group.entries_read.is_some() && state.max_deleted_id < StreamId::of_name(&first.name);
-        let stream = if only_counts { None } else { Some(self.stream_summary(key)?) };
+    pub(super) fn count_read(&self, key: &str, group: &mut ConsumerGroup, entries: &[Element]) -> Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let stream = self.stream_summary(key)?;
         for id in entries.iter().map(|entry| StreamId::of_name(&entry.name)) {
+            let counted = group.entries_read.filter(|_| !stream.has_hole_from(group.last_id));
+            group.entries_read = stream.added_through(id).or(counted.map(|read| read.wrapping_add(1)));
             group.last_id = group.last_id.max(id);
-            group.entries_read = match &stream {
-                Some(stream) if group.entries_read.is_none() || stream.has_hole_from(id) => stream.added_through(id),
-                _ => group.entries_read.map(|read| read.wrapping_add(1)),
-            };
         }
         Ok(())
     }
