@@ -7,17 +7,21 @@
 //! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile the next one has the turn, but only for
 //! further elements.
 //!
+//! No write announces an expiry. So the consumer of a group, which must fail without its stream, sets an alarm.
+//!
 //! The readers of a stream take nothing, and read snapshots. So the node wakes all of them, and only when a change is visible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::NodeHandle;
-use crate::types::{CollectionType, ElementEntry, Entry, Key};
+use crate::types::{CollectionType, ElementEntry, Entry, Key, Keyspace, KeyspaceError};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Awaited {
@@ -51,6 +55,8 @@ pub struct Waiter {
     ticket: u64,
     keys: Vec<Key>,
     signal: Arc<Notify>,
+    /// When the first of its streams expires.
+    alarm: Mutex<Option<Instant>>,
 }
 
 fn first(queue: &WaiterQueue) -> Option<(u64, &Notify)> {
@@ -104,7 +110,7 @@ impl NodeHandle {
     pub fn waiter(&self, keys: Vec<Key>, awaited: Awaited) -> Waiter {
         let waiters = self.shared.waiters.clone();
         let ticket = waiters.next_ticket.fetch_add(1, Ordering::Relaxed);
-        Waiter { waiters, awaited, ticket, keys, signal: Arc::default() }
+        Waiter { waiters, awaited, ticket, keys, signal: Arc::default(), alarm: Mutex::default() }
     }
 
     /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
@@ -174,9 +180,26 @@ impl Waiter {
         self.signal.notify_one();
     }
 
-    /// Waits until an element may be there.
+    /// Lets a consumer wake when the first of its streams expires. A change of an expiry wakes it too, and it sets the alarm again.
+    pub fn set_alarm(&self, keys: &Keyspace) -> Result<(), KeyspaceError> {
+        let Awaited::Delivery(_) = self.awaited else { return Ok(()) };
+        let now = keys.now();
+        let mut ends = Vec::new();
+        for key in &self.keys {
+            ends.extend(keys.outline(key)?.and_then(|outline| outline.expiry.end(now)));
+        }
+        let time_left = ends.into_iter().min().map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
+        *self.alarm.lock() = time_left.and_then(|left| Instant::now().checked_add(left));
+        Ok(())
+    }
+
+    /// Waits until an element may be there, or until the alarm.
     pub async fn woken(&self) {
-        self.signal.notified().await;
+        let alarm = *self.alarm.lock();
+        match alarm {
+            Some(alarm) => _ = timeout_at(alarm, self.signal.notified()).await,
+            None => self.signal.notified().await,
+        }
     }
 }
 

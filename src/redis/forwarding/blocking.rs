@@ -48,6 +48,7 @@ pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bo
 }
 
 fn has_element(keys: &Keyspace, pop: &BlockedPop) -> Result<bool> {
+    pop.waiter.set_alarm(keys)?;
     for key in pop.waiter.keys() {
         if let Some(fetchers) = pop.waiter.fetchers_before(key)
             && has_more_than(keys, key, pop.waiter.awaited(), fetchers)?

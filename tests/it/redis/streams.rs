@@ -13,6 +13,17 @@ use crate::support::tokens::issue;
 /// With it, a command for a group changes or skips 205 records in one op.
 const SMALL_PARTS: (&str, &str) = ("CAUSEWAY_MAX_RESULT_BYTES", "1MiB");
 
+/// Commands that take the group `g` of the stream `s` away, each with the error for its waiting consumers.
+const REMOVALS: [(&str, &str); 7] = [
+    ("XGROUP DESTROY s g", "NOGROUP"),
+    ("DEL s", "UNBLOCKED"),
+    ("SET s text", "UNBLOCKED"),
+    ("FLUSHALL", "UNBLOCKED"),
+    ("RENAME s t", "UNBLOCKED"),
+    ("XADD empty MAXLEN 0 1 f v; RENAME empty s", "NOGROUP"),
+    ("PEXPIRE s 100", "UNBLOCKED"),
+];
+
 /// Returns the first value of each entry in the reply to a read.
 fn values(reply: &Value) -> Vec<String> {
     let entries = reply.as_array().into_iter().flatten().flat_map(|stream| stream[1].as_array().unwrap());
@@ -58,7 +69,7 @@ async fn entry_reaches_all_readers_and_the_first_consumer_of_each_group() {
 async fn consumers_stop_waiting_without_their_group_and_readers_go_on() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
-    for (removal, error) in [("XGROUP DESTROY s g", "NOGROUP"), ("DEL s", "UNBLOCKED"), ("SET s text", "UNBLOCKED")] {
+    for (removal, error) in REMOVALS {
         client.call("DEL s; XGROUP CREATE s g $ MKSTREAM");
         let consume = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
         let [mut reader, consumers @ ..] = waiters(node.port, ["XREAD BLOCK 0 STREAMS s $", consume, consume]).await;

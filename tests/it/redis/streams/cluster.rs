@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{SMALL_PARTS, add_many, deliver, values};
+use super::{REMOVALS, SMALL_PARTS, add_many, deliver, values};
 use crate::operations::commands::ask;
 use crate::redis::blocking::waiters;
 use crate::redis::client::{Client, assert_error, is_error};
@@ -90,12 +90,39 @@ async fn ordered_database_gives_each_entry_to_one_consumer_of_any_node() {
     assert!(readers.iter_mut().all(|reader| values(&reader.reply())[0] == "0"));
     assert_eq!(BTreeSet::from_iter(consumers.iter_mut().flat_map(|consumer| values(&consumer.reply()))).len(), 9);
 
-    let mut waiting = Vec::new();
-    for port in nodes.ports {
-        waiting.extend(waiters(port, [CONSUME; 2]).await);
+    for (removal, _) in REMOVALS {
+        producer.call("DEL s; XGROUP CREATE s g $ MKSTREAM");
+        let mut waiting = Vec::new();
+        for port in nodes.ports {
+            waiting.extend(waiters(port, [CONSUME; 2]).await);
+        }
+        producer.call(removal);
+        let error = if removal.starts_with("SET") { "WRONGTYPE" } else { "NOGROUP" };
+        waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), error));
     }
-    producer.call("XGROUP DESTROY s g");
-    waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), "NOGROUP"));
+}
+
+/// While a member is away, no node removes an expired stream.
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
+    const CONSUME: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS lasting s > >";
+    const CREATE: &str = "DEL s; XGROUP CREATE s g $ MKSTREAM; EXPIRE s 3600; \
+        DEL lasting; XGROUP CREATE lasting g $ MKSTREAM; EXPIRE lasting 3600";
+    let (cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let mut here = Client::connect(ports[0]);
+    here.call("XGROUP CREATE far g $ MKSTREAM");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    let [mut cut_off] = waiters(ports[2], ["XREADGROUP GROUP g c BLOCK 0 STREAMS far >"]).await;
+    for (removal, error) in REMOVALS {
+        here.call(&format!("{CREATE}; WAIT 1 0"));
+        let mut waiting = waiters(ports[1], [CONSUME; 2]).await;
+        here.call(removal);
+        waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), error));
+    }
+    here.call("DEL far");
+    heal_by_state_transfer(&cluster, ports).await;
+    assert_error(&cut_off.reply(), "UNBLOCKED");
 }
 
 /// Lets node 2 deliver the entries `a` and `b` of the group `g`, while it lacks the commands of node 0.
