@@ -457,6 +457,22 @@ tests:
               runbook: docs/operating/alerts.md#causewaydoublepops
       - {alertname: CausewayDoublePops, eval_time: 25m}
 
+  - name: one update that another has hidden
+    interval: 1m
+    input_series:
+      - {series: 'causeway_lost_updates_total{instance="a"}', values: '0x5 1x30'}
+    alert_rule_test:
+      - {alertname: CausewayLostUpdates, eval_time: 5m}
+      - alertname: CausewayLostUpdates
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a has noticed that concurrent updates hide each other"
+              description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
+              runbook: docs/operating/alerts.md#causewaylostupdates
+      - {alertname: CausewayLostUpdates, eval_time: 25m}
+
   - name: two primaries in a partition, but not in a handover or in two clusters
     interval: 1m
     input_series:

@@ -197,6 +197,14 @@ groups:
           description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
           runbook: docs/operating/alerts.md#causewaydoublepops
 
+      - alert: CausewayLostUpdates
+        expr: increase(causeway_lost_updates_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has noticed that concurrent updates hide each other"
+          description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
+          runbook: docs/operating/alerts.md#causewaylostupdates
+
       - alert: CausewayTwoPrimaries
         expr: sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1) > 1
         for: 30s

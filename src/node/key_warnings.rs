@@ -1,4 +1,5 @@
-//! Warnings that name the keys of double pops and of concurrent ordered writes. A program with many keys must not flood the log.
+//! Warnings that name the keys of double pops, lost updates and concurrent ordered writes. A program with many keys must not flood
+//! the log.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -8,7 +9,7 @@ use crate::replica::Op;
 use crate::types::Key;
 use crate::types::key_name::{database_of, name_of};
 
-/// The limit for double pops since the start, and for ordered writes in one [`PERIOD`].
+/// The limit for double pops and for lost updates since the start, and for ordered writes in one [`PERIOD`].
 const MAX_KEYS: usize = 100;
 const PERIOD: Duration = Duration::from_secs(60);
 /// The end of the year 9999. RFC 3339 has no later times.
@@ -17,6 +18,7 @@ const LAST_MS: u64 = 253_402_300_799_999;
 #[derive(Default)]
 pub(super) struct KeyWarnings {
     double_pop_keys: usize,
+    lost_update_keys: BTreeSet<Key>,
     period_began: Option<Instant>,
     /// The keys of ordered writes that were logged in this period, each with its writer.
     ordered_keys: BTreeSet<(Origin, Key)>,
@@ -30,6 +32,17 @@ impl KeyWarnings {
                 key,
                 "consumers at this node and at a peer got the same element: keep queues in an ordered database \
                  (CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md)"
+            );
+        }
+    }
+
+    pub(super) fn lost_update(&mut self, key: &Key) {
+        if self.lost_update_keys.len() < MAX_KEYS && self.lost_update_keys.insert(key.clone()) {
+            tracing::warn!(
+                key = &*String::from_utf8_lossy(&name_of(key)),
+                database = database_of(key),
+                "an update was lost, because two nodes changed this key at once: write it at one node, or keep it in an \
+                 ordered database (CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md)"
             );
         }
     }

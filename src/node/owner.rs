@@ -402,6 +402,7 @@ impl Owner {
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
             Effect::DoublePop { key } => self.waiting.warnings.double_pop(&key),
+            Effect::LostUpdate { key } => self.waiting.warnings.lost_update(&key),
             Effect::ResetsLeftOut { key } => tracing::warn!(
                 key = &*key,
                 "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"

@@ -27,6 +27,7 @@ mod inspection;
 mod key_names;
 mod limit_refusals;
 mod limiters;
+mod lost_updates;
 mod node;
 mod ordered;
 mod pubsub;

@@ -87,7 +87,7 @@ impl OpBefore {
 pub struct KeyBefore {
     pub(super) summary: KeySummary,
     /// Its siblings; may be empty if the entry replaces them all.
-    siblings: Siblings,
+    pub(super) siblings: Siblings,
     /// The record of each element that the entry names.
     pub(super) elements: Vec<Siblings>,
     /// One for each bulk removal.

@@ -93,6 +93,7 @@ mod duplicate_ids;
 mod effect;
 mod idempotency;
 mod link;
+mod lost_updates;
 mod members;
 mod message;
 mod op;
@@ -294,6 +295,7 @@ pub struct Replica {
     expired_keys: u64,
     late_messages: u64,
     late_entries: u64,
+    lost_updates: u64,
     pops: DoublePops,
     ordered_ops: OrderedOps,
 }
@@ -343,6 +345,7 @@ impl Replica {
             expired_keys: 0,
             late_messages: 0,
             late_entries: 0,
+            lost_updates: 0,
             pops: DoublePops::default(),
             ordered_ops: OrderedOps::default(),
             options,
@@ -447,6 +450,7 @@ impl Replica {
             late_messages: self.late_messages,
             double_pops: self.pops.count,
             late_entries: self.late_entries,
+            lost_updates: self.lost_updates,
             two_primaries: self.ordered_ops.two_primaries.clone(),
         }
     }

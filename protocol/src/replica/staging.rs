@@ -13,7 +13,7 @@ use super::effect::{
 use super::message::Rejection;
 use super::op::Op;
 use super::overlay::StagedState;
-use super::{KeyStates, Replica, Unreadable};
+use super::{KeyStates, Replica, Unreadable, lost_updates};
 use crate::causality::{CausalContext, Dot, NodeId, WallMs};
 use crate::types::{Entry, KeySummary, MinProtocol, Siblings};
 
@@ -148,6 +148,9 @@ impl Replica {
             effects.extend(self.pops.note(entry, &key.elements, matches!(source, OpSource::Client(..))));
             if let OpSource::Peer(_) = source {
                 self.late_entries += entry.late_ids(&key.elements);
+                let lost = lost_updates::count(entry, &key);
+                self.lost_updates += lost;
+                effects.extend((lost > 0).then(|| Effect::LostUpdate { key: entry.key.clone() }));
             }
             let mut update = key.apply(&op, self.position, entry);
             if entry.may_change_sum() {

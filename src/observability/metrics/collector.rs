@@ -156,6 +156,7 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_messages,
     );
     counter("causeway_double_pops_total", "Elements that both this node and a peer have popped.", view.double_pops);
+    counter("causeway_lost_updates_total", "Computed writes of peers that met a concurrent value.", view.lost_updates);
     counter(
         "causeway_late_stream_entries_total",
         "Entries that reached a stream after one with a greater id.",

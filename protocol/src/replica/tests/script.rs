@@ -135,6 +135,7 @@ impl Names {
             Effect::DuplicateId { node, seen: true } => format!("two processes are n{node}"),
             Effect::DuplicateId { node, seen: false } => format!("one process is n{node}"),
             Effect::DoublePop { key } => format!("{key} was popped twice"),
+            Effect::LostUpdate { key } => format!("{key} has lost an update"),
             Effect::ResetsLeftOut { key } => format!("{key} lacks resets"),
             Effect::UnknownMember { node } => format!("n{node} is not in the list"),
             Effect::Peer { link, change: PeerChange::Away, .. } => format!("link {} is away", link.0),

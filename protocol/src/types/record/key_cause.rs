@@ -1,7 +1,7 @@
 //! What an entry says of the command behind it.
 
-/// The command that changed a key, where the entry's effect does not tell. It names keyspace notifications. Applying an
-/// entry does not depend on it. Ops store these numbers.
+/// The command that changed a key, where the entry's effect does not tell. It names keyspace notifications, and lets a
+/// node notice lost updates. Applying an entry does not depend on it. Ops store these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
     /// A `SET` of the present bytes, which has become a touch; or of a HyperLogLog.

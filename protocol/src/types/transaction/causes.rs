@@ -33,7 +33,8 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {
-        let of_commands = draft.source.cause;
+        // Peers must notice a lost update, also if other commands of the op have changed its key.
+        let of_commands = if let Edit::Update(cause) = draft.edit { cause } else { draft.source.cause };
         let is_set = matches!(draft.edit, Edit::Set);
         let of_hyperloglog = match draft.edit {
             Edit::HyperLogLog { has_changed, .. } => has_changed.then_some(KeyCause::PfAdd),

@@ -73,7 +73,7 @@ impl Keyspace<'_> {
             Edit::Nothing => Edit::Add(amount),
             Edit::Add(earlier) => Edit::Add(*earlier + amount),
             Edit::Restart(earlier) => Edit::Restart(earlier.plus(amount)),
-            Edit::Set | Edit::Write | Edit::HyperLogLog { .. } | Edit::Elements(_) => {
+            Edit::Set | Edit::Update(_) | Edit::Write | Edit::HyperLogLog { .. } | Edit::Elements(_) => {
                 Edit::Restart(Restart::on(old.map(|old| old.value.bytes()).as_deref(), amount))
             }
         };

@@ -3,7 +3,7 @@
 use super::causes::DraftSource;
 use super::collection_draft::CollectionDraft;
 use super::meter::OpSize;
-use crate::types::record::{DataType, Number};
+use crate::types::record::{DataType, KeyCause, Number};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ExpiryChange, Restart};
 
@@ -68,6 +68,8 @@ pub(super) enum Edit {
         is_continued: bool,
         has_changed: bool,
     },
+    /// A write of a string that was computed from the stored one. It has the cause of the last such command.
+    Update(Option<KeyCause>),
     /// Any other write of a string, or a delete.
     Write,
     Elements(Box<CollectionDraft>),

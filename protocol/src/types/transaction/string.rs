@@ -55,14 +55,20 @@ impl Keyspace<'_> {
         let is_first_value = match self.edit_of(key) {
             Edit::Nothing => true,
             Edit::Set => self.get(key)?.is_some_and(|item| item.value == value),
-            Edit::Add(_) | Edit::Restart(_) | Edit::Write | Edit::HyperLogLog { .. } | Edit::Elements(_) => false,
+            Edit::Add(_)
+            | Edit::Restart(_)
+            | Edit::Update(_)
+            | Edit::Write
+            | Edit::HyperLogLog { .. }
+            | Edit::Elements(_) => false,
         };
         self.draft(key, Some(Item { value, expiry }), if is_first_value { Edit::Set } else { Edit::Write })
     }
 
     /// Writes a string in place of `old`, and keeps the expiry.
     pub fn update(&mut self, key: &str, old: Option<&Item>, bytes: &[u8]) -> Result<()> {
-        self.update_by(Edit::Write, key, old, bytes)
+        let is_from_stored = matches!(self.edit_of(key), Edit::Nothing | Edit::Add(_) | Edit::Update(_));
+        self.update_by(if is_from_stored { Edit::Update(self.cause) } else { Edit::Write }, key, old, bytes)
     }
 
     /// Like [`update`](Self::update), for a HyperLogLog that has all elements of `old`. Subscribers are told if it `has_changed`.

@@ -1,0 +1,73 @@
+//! Concurrent writes of which readers see only one.
+
+use super::client::{Client, is_error};
+use super::cluster;
+use crate::support::cluster::Cluster;
+use crate::support::until;
+
+const WARNING: &str = "an update was lost";
+
+/// Returns a node's count, and the keys in its log once these are at least so many.
+async fn noticed(cluster: &Cluster, node: usize, keys: usize) -> (f64, Vec<String>) {
+    let has_keys = async || Some(cluster.nodes[node].log()).filter(|log| log.matches(WARNING).count() >= keys);
+    let log = until(has_keys, async || format!("node {node} has not logged {keys} keys")).await;
+    let warnings = log.lines().filter(|line| line.contains(WARNING) && line.contains("ordered database"));
+    let key_of =
+        |line: &str| line.split_once("key:").unwrap().1.chars().take_while(char::is_ascii_alphanumeric).collect();
+    (cluster.api(node).metric("causeway_lost_updates_total").await.unwrap(), warnings.map(key_of).collect())
+}
+
+/// Runs commands at the nodes 0 and 2 while these are apart.
+async fn run_concurrently(cluster: &Cluster, ports: [u16; 3], at_first: &str, at_last: &str) {
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    for (port, commands) in [(ports[0], at_first), (ports[2], at_last)] {
+        assert!(!Client::connect(port).pipeline(commands).iter().any(is_error), "{commands}");
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn computed_writes_are_counted_and_logged_once_for_a_key() {
+    let (cluster, ports) = cluster(&[]).await;
+    let writes = "SETBIT key:bit # 1; BITFIELD key:field INCRBY u8 0 1; APPEND key:append #; SETRANGE key:range # x; \
+        XADD key:sequence 0-* f #; XADD key:id 5 f v; INCRBYFLOAT key:float 1e30; HINCRBYFLOAT key:hash f 1e30; \
+        MULTI; SETBIT key:renewed # 1; EXPIRE key:renewed 3600; APPEND key:renewed x; EXEC";
+    let keys = ["bit", "field", "append", "range", "sequence", "id", "float", "hash", "renewed"];
+    // Node 0 goes on in the numbers of node 2.
+    Client::connect(ports[2]).call("XADD key:sequence 0-* f first");
+    run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;
+    run_concurrently(&cluster, ports, "SETBIT key:bit 3 1", "SETBIT key:bit 4 1").await;
+    for node in 0..3 {
+        assert_eq!(noticed(&cluster, node, keys.len()).await, (10.0, keys.map(String::from).into()), "node {node}");
+    }
+    run_concurrently(&cluster, ports, "SET key:mixed v", "APPEND key:mixed x").await;
+    assert_eq!(noticed(&cluster, 0, keys.len() + 1).await.0, 11.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_overwrite_merge_or_follow_each_other_are_not_counted() {
+    let (cluster, ports) = cluster(&[]).await;
+    for port in ports {
+        Client::connect(port).call("APPEND log x; SETBIT log 99 1; XADD ids 0-* f v");
+        cluster.until_converged().await;
+    }
+    Client::connect(ports[0]).call("XGROUP CREATE ids g 0");
+    let writes = "SET plain #; MULTI; SET built #; APPEND built x; EXEC; HSET hash f #; INCRBYFLOAT sum 0.5; \
+        HINCRBYFLOAT sums f 0.5; PFADD seen #; XADD events * f #; XREADGROUP GROUP g # STREAMS ids >; \
+        MULTI; COPY ids copied; EXPIRE copied 3600; EXEC; APPEND own# x";
+    run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;
+    for node in 0..3 {
+        assert_eq!(noticed(&cluster, node, 0).await, (0.0, Vec::new()), "node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_names_a_hundred_keys() {
+    let (cluster, ports) = cluster(&[]).await;
+    let writes = Vec::from_iter((0..101).map(|number| format!("APPEND key:{number} x"))).join("; ");
+    run_concurrently(&cluster, ports, &writes, &writes).await;
+    let (count, keys) = noticed(&cluster, 0, 100).await;
+    assert_eq!((count, keys.len()), (101.0, 100));
+}
