@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::iter;
+use std::ops::Range;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -13,7 +14,7 @@ use super::effect::{AppliedRemoval, KeyUpdate, RecordChange};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
     BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed,
-    Sibling, Siblings, StringDigest, Unreadable, join,
+    Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -232,6 +233,10 @@ impl KeyStates for StagedRecords<'_> {
 
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
         self.stored.digest(key, dot)
+    }
+
+    fn string_part(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringPart, Unreadable> {
+        self.stored.string_part(key, dot, range)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

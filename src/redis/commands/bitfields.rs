@@ -1,7 +1,6 @@
 //! `BITFIELD`: whole numbers of any width, at any [bit](super::bits) of a string.
 
 use super::bits::{self, bit, set_bit};
-use super::strings::bytes_of;
 use crate::redis::call::Call;
 use crate::redis::error::{CommandError, Result, SYNTAX, error};
 use crate::redis::numbers::integer;
@@ -115,9 +114,13 @@ pub(super) fn bitfield(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     let written = actions.iter().filter(|(_, action)| !matches!(action, FieldAction::Get));
     match written.map(|(field, _)| field.offset + field.width).max() {
         None => {
-            let item = call.keys.string(&key)?;
-            let bytes = bytes_of(item.as_ref());
-            Ok(Reply::array(actions.iter().map(|(field, _)| field.read(&bytes))))
+            let mut string = call.keys.string_reader(&key)?;
+            let read = |(field, _): &(BitField, _)| {
+                let indexes = field.offset / 8..(field.offset + field.width).div_ceil(8);
+                let bytes = string.as_mut().map_or(Ok(&[][..]), |string| string.read(indexes))?;
+                Ok(BitField { offset: field.offset % 8, ..*field }.read(bytes).into())
+            };
+            actions.iter().map(read).collect::<Result<_>>().map(Reply::Array)
         }
         Some(_) if is_read_only => Err(error("BITFIELD_RO only supports the GET subcommand")),
         Some(length) => bits::edit(call, &key, length, |bytes| {

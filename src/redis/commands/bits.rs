@@ -7,7 +7,7 @@ use crate::redis::call::Call;
 use crate::redis::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::redis::numbers::integer;
 use crate::redis::reply::Reply;
-use crate::types::{ExpiryChange, Item, Limit};
+use crate::types::{ExpiryChange, Limit, StringReader};
 
 /// The bits of Redis' largest string. The node's own limit has another error.
 const MAX_BITS: usize = 1 << 32;
@@ -48,7 +48,8 @@ pub(super) fn edit<T>(call: &mut Call, key: &str, bits: usize, change: impl FnOn
 pub(super) fn getbit(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let offset = offset(call.bytes()?, 1)?;
-    Ok(bit(&bytes_of(call.keys.string(&key)?.as_ref()), offset).into())
+    let Some(mut string) = call.keys.string_reader(&key)? else { return Ok(false.into()) };
+    Ok(bit(string.read(offset / 8..offset / 8 + 1)?, offset % 8).into())
 }
 
 pub(super) fn setbit(call: &mut Call) -> Result<Reply> {
@@ -65,18 +66,22 @@ pub(super) fn setbit(call: &mut Call) -> Result<Reply> {
     })
 }
 
-/// Takes `BYTE` or `BIT`, and returns its bits.
-fn unit(call: &mut Call) -> Result<usize> {
-    match call.option().as_deref() {
-        None | Some("byte") => Ok(8),
-        Some("bit") => Ok(1),
+fn index(word: Option<&[u8]>, default: i64) -> Result<i64> {
+    word.map_or(Some(default), integer).ok_or(NOT_AN_INTEGER)
+}
+
+/// Returns the bits of `BYTE` or `BIT`.
+fn unit(word: Option<&[u8]>) -> Result<usize> {
+    match word.map(<[u8]>::to_ascii_lowercase).as_deref() {
+        None | Some(b"byte") => Ok(8),
+        Some(b"bit") => Ok(1),
         Some(_) => Err(SYNTAX),
     }
 }
 
 /// Returns the offsets between two indexes, which count from the end if they are negative; `None` if there are none.
-fn offsets(bytes: &[u8], start: i64, end: i64, unit: usize) -> Option<RangeInclusive<usize>> {
-    let length = bytes.len() * 8 / unit;
+fn offsets(string: &StringReader, start: i64, end: i64, unit: usize) -> Option<RangeInclusive<usize>> {
+    let length = string.length() * 8 / unit;
     let [start, end] = [start, end].map(|at| if at < 0 { (at + length as i64).max(0) } else { at } as usize);
     let end = end.min(length.checked_sub(1)?);
     (start <= end).then(|| start * unit..=end * unit + unit - 1)
@@ -84,24 +89,27 @@ fn offsets(bytes: &[u8], start: i64, end: i64, unit: usize) -> Option<RangeInclu
 
 pub(super) fn bitcount(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let Some(Item { value, .. }) = call.keys.string(&key)? else { return Ok(Reply::Integer(0)) };
-    let (start, end) = match call.args.len() {
+    let Some(mut string) = call.keys.string_reader(&key)? else { return Ok(Reply::Integer(0)) };
+    let mut args = call.args.clone();
+    let (start, end) = match args.len() {
         0 => (0, -1),
-        2 | 3 => (call.integer()?, call.integer()?),
+        2 | 3 => (index(args.next(), 0)?, index(args.next(), -1)?),
         _ => return Err(SYNTAX),
     };
     if start < 0 && end < start {
         return Ok(Reply::Integer(0));
     }
-    let bytes = value.bytes();
-    Ok(offsets(&bytes, start, end, unit(call)?).map_or(0, |offsets| count_ones(&bytes, offsets)).into())
+    let Some(offsets) = offsets(&string, start, end, unit(args.next())?) else { return Ok(Reply::Integer(0)) };
+    let (first, last) = offsets.into_inner();
+    let bytes = string.read(first / 8..last / 8 + 1)?;
+    Ok(count_ones(bytes, first % 8, last - first / 8 * 8).into())
 }
 
-fn count_ones(bytes: &[u8], offsets: RangeInclusive<usize>) -> usize {
-    let (first, last) = offsets.into_inner();
-    let (words, rest) = bytes[first / 8..=last / 8].as_chunks();
+/// Counts from an offset in the first byte to one in the last.
+fn count_ones(bytes: &[u8], first: usize, last: usize) -> usize {
+    let (words, rest) = bytes.as_chunks();
     let words = words.iter().map(|word| u64::from_ne_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
-    let outside = (first / 8 * 8..first).chain(last + 1..(last + 1).next_multiple_of(8));
+    let outside = (0..first).chain(last + 1..bytes.len() * 8);
     words.map(|word| word.count_ones() as usize).sum::<usize>() - outside.filter(|offset| bit(bytes, *offset)).count()
 }
 
@@ -111,27 +119,34 @@ pub(super) fn bitpos(call: &mut Call) -> Result<Reply> {
         value @ 0..=1 => value == 1,
         _ => return Err(error("The bit argument must be 1 or 0.")),
     };
-    let Some(Item { value, .. }) = call.keys.string(&key)? else { return Ok(Reply::Integer(-i64::from(wants_one))) };
-    let start = match call.args.len() {
-        0 => 0,
-        1..=3 => call.integer()?,
-        _ => return Err(SYNTAX),
-    };
-    let end = call.args.next();
-    let unit = unit(call)?;
-    let end = end.map(|end| integer(end).ok_or(NOT_AN_INTEGER)).transpose()?;
-    let bytes = value.bytes();
-    let Some(offsets) = offsets(&bytes, start, end.unwrap_or(-1), unit) else { return Ok(Reply::Integer(-1)) };
+    let Some(mut string) = call.keys.string_reader(&key)? else { return Ok(Reply::Integer(-i64::from(wants_one))) };
+    let mut args = call.args.clone();
+    if args.len() > 3 {
+        return Err(SYNTAX);
+    }
+    let start = index(args.next(), 0)?;
+    let end = args.next();
+    let unit = unit(args.next())?;
+    let Some(offsets) = offsets(&string, start, index(end, -1)?, unit) else { return Ok(Reply::Integer(-1)) };
     // Without an end, the string counts as padded with zeros.
-    let padding = (!wants_one && end.is_none()).then_some(bytes.len() * 8);
-    Ok(find(&bytes, &offsets, wants_one).or(padding).map_or(Reply::Integer(-1), Reply::from))
+    let padding = (!wants_one && end.is_none()).then_some(string.length() * 8);
+    Ok(find(&mut string, &offsets, wants_one)?.or(padding).map_or(Reply::Integer(-1), Reply::from))
 }
 
-fn find(bytes: &[u8], offsets: &RangeInclusive<usize>, wants_one: bool) -> Option<usize> {
+/// Reads the string piece by piece, because the bit often comes early.
+fn find(string: &mut StringReader, offsets: &RangeInclusive<usize>, wants_one: bool) -> Result<Option<usize>> {
+    const PIECE_BYTES: usize = 4 << 10;
     let useless = if wants_one { 0 } else { u8::MAX };
-    let indexes = (offsets.start() / 8..=offsets.end() / 8).filter(|index| bytes[*index] != useless);
-    let mut candidates = indexes.flat_map(|index| index * 8..index * 8 + 8);
-    candidates.find(|offset| offsets.contains(offset) && bit(bytes, *offset) == wants_one)
+    let end = offsets.end() / 8 + 1;
+    for start in (offsets.start() / 8..end).step_by(PIECE_BYTES) {
+        let piece = string.read(start..end.min(start + PIECE_BYTES))?;
+        let indexes = (0..piece.len()).filter(|index| piece[*index] != useless);
+        let inside = indexes.flat_map(|index| index * 8..index * 8 + 8).filter(|at| bit(piece, *at) == wants_one);
+        if let Some(found) = inside.map(|at| start * 8 + at).find(|offset| offsets.contains(offset)) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 pub(super) fn bitop(call: &mut Call) -> Result<Reply> {

@@ -174,13 +174,12 @@ pub(super) fn strlen(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn getrange(call: &mut Call) -> Result<Reply> {
     let (key, start, end) = (call.key()?, call.integer()?, call.integer()?);
-    let item = call.keys.string(&key)?;
-    let bytes = bytes_of(item.as_ref());
+    let Some(mut string) = call.keys.string_reader(&key)? else { return Ok("".into()) };
     if start < 0 && end < start {
         return Ok("".into());
     }
-    let [start, end] = [start, end].map(|at| if at < 0 { (at + bytes.len() as i64).max(0) } else { at } as usize);
-    Ok(bytes.get(start..bytes.len().min(end + 1)).unwrap_or_default().into())
+    let [start, end] = [start, end].map(|at| if at < 0 { (at + string.length() as i64).max(0) } else { at } as usize);
+    Ok(string.read(start..end + 1)?.into())
 }
 
 pub(super) fn setrange(call: &mut Call) -> Result<Reply> {

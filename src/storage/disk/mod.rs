@@ -70,6 +70,8 @@ const LOG: &str = "log";
 pub struct DiskOptions {
     /// Cache for blocks read from disk.
     pub cache_bytes: u64,
+    /// Cache for the pages of large values that are read in parts.
+    pub page_bytes: u64,
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
     /// Cache for the elements of small collections.
@@ -88,7 +90,8 @@ impl DiskOptions {
     /// The defaults, with `bytes` of memory for all caches together.
     pub fn with_caches(bytes: u64) -> Self {
         Self {
-            cache_bytes: bytes / 2,
+            cache_bytes: bytes / 2 - bytes / 8,
+            page_bytes: bytes / 8,
             hot_bytes: bytes / 3,
             collection_bytes: bytes / 6,
             write_buffer_bytes: 32 << 20,

@@ -13,13 +13,14 @@ use super::engine::{Engine, UserKey, UserValue};
 use super::indexes::removal_key;
 use super::record::{RecordKey, RecordRange};
 use super::values::out_of_line;
+use super::values::pages::PagedValue;
 use crate::causality::{Dot, VersionVector};
 use crate::format;
 use crate::replica::Checkpoint;
 use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
 use crate::types::{
     Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
-    Removal, ResetNeed, Siblings, StringDigest, Unreadable,
+    Removal, ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
 };
 
 #[derive(Clone)]
@@ -259,6 +260,17 @@ impl KeyStates for DiskSnapshot {
 
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
         Ok(self.keys.engine().key_record(&self.version, key)?.digest(dot))
+    }
+
+    fn string_part(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringPart, Unreadable> {
+        let pointer = self.engine().key_record(&self.version, key)?.pointer(dot);
+        let value = PagedValue { key: key.into(), dot, pointer };
+        if let Some(part) = self.keys.pages.read(&self.engine().files, &value, range) {
+            return Ok(part);
+        }
+        let whole = StringPart::whole(self, key, dot)?;
+        self.keys.pages.keep(&value, &whole.bytes);
+        Ok(whole)
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {

@@ -1,6 +1,7 @@
 //! What commands and routes cost, in bytes read from files and in requests.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use reqwest::Method;
@@ -49,12 +50,16 @@ fn write_large(client: &mut Client) {
 
 /// Returns a node that has the same keys in its tables.
 async fn restored(source: &RedisNode, directory: &TempDir) -> RedisNode {
+    restored_with(source, directory, SMALL_CACHE).await
+}
+
+async fn restored_with(source: &RedisNode, directory: &TempDir, (setting, value): (&str, &str)) -> RedisNode {
     let (backup, mut command) = (directory.path().join("backup"), causeway());
     command.args(["backup", "--node", &source.process.api.url("")]).arg(&backup);
     Run::of(command, b"").printed();
     let mut node = RedisNode::restored_from(&backup).await;
     node.process.crash();
-    node.process = node.launch.clone().with(SMALL_CACHE.0, SMALL_CACHE.1).start_ready().await;
+    node.process = node.launch.clone().with(setting, value).start_ready().await;
     node
 }
 
@@ -102,6 +107,69 @@ async fn what_needs_no_value_reads_none() {
     let with_tables = restored(&node, &directory).await;
     check_reads_no_value(&node).await;
     check_reads_no_value(&with_tables).await;
+}
+
+/// Returns a node whose cache of keys has no room for the value of `bitmap`, and that value. It is all zeros but for its
+/// `MARKS`, and its last page is short.
+async fn with_bitmap() -> (RedisNode, Vec<u8>) {
+    let node = RedisNode::start(&[]).await;
+    let mut bitmap = vec![0; (4 << 20) + 100];
+    MARKS.into_iter().for_each(|at| bitmap[at..at + 4].copy_from_slice(b"<$$>"));
+    node.client().ask(&[b"SET", b"bitmap", &bitmap]);
+    (node, bitmap)
+}
+
+/// The second lies across the border of two pages.
+const MARKS: [usize; 3] = [0, (1 << 20) - 2, (4 << 20) + 96];
+
+#[tokio::test]
+async fn a_part_of_a_large_string_is_read_without_the_rest() {
+    let ((source, bitmap), directory) = (with_bitmap().await, TempDir::new().unwrap());
+    let with_tables = restored_with(&source, &directory, ("CAUSEWAY_CACHE_BYTES", "64MiB")).await;
+    let [_, middle, last] = MARKS;
+    let bit = middle * 8;
+    for node in [&source, &with_tables] {
+        let mut client = node.client();
+        assert_eq!(client.call("BITCOUNT bitmap"), 3 * 13);
+        let commands = [
+            (format!("GETBIT bitmap {}; GETBIT bitmap {}; GETBIT bitmap 99999999", bit + 1, bit + 2), json!([0, 1, 0])),
+            (format!("GETRANGE bitmap {middle} {}; GETRANGE bitmap -3 9999999", middle + 3), json!(["<$$>", "$$>"])),
+            (
+                format!("BITFIELD_RO bitmap GET u16 {} GET u8 4 GET u16 {}", bit + 8, last * 8 + 24),
+                json!([[0x2424, 0xc2, 0x3e00]]),
+            ),
+            (format!("BITCOUNT bitmap -4 -1; BITCOUNT bitmap {} {} BIT", bit + 3, bit + 26), json!([13, 8])),
+            (format!("BITPOS bitmap 1; BITPOS bitmap 1 {}", middle - 9_000), json!([2, bit + 2])),
+            (
+                "EVAL return(redis.call('GETRANGE','bitmap',1,2)) 0; EXPIRE bitmap 999; GETBIT bitmap 2".into(),
+                json!(["$$", 1, 1]),
+            ),
+        ];
+        for (commands, replies) in commands {
+            let ((), bytes) = measured(&node.process, async || client.expect(&commands, replies)).await;
+            assert!(bytes < VALUE_BYTES, "{commands:.60} read {bytes} bytes");
+        }
+        assert!(client.call("GETRANGE bitmap 0 -1").as_str().unwrap().as_bytes() == bitmap);
+        client.expect("SETBIT bitmap 2 0; GETBIT bitmap 2", json!([1, 0]));
+        client.expect("GETBIT bitmap 2; BITCOUNT bitmap", json!([0, 3 * 13 - 1]));
+        let now_ms = client.time_ms();
+        client.call(&format!("PEXPIREAT bitmap {}", now_ms + 100));
+        client.until_after(now_ms + 100).await;
+        client.expect("GETBIT bitmap 3; GETRANGE bitmap 0 1", json!([0, ""]));
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_part_of_a_large_string_is_an_error() {
+    let (node, bitmap) = with_bitmap().await;
+    let mut client = node.client();
+    assert_eq!(client.call("GETRANGE bitmap 0 3"), "<$$>");
+    let files = fs::read_dir(node.launch.data_dir(0).join("store/keys/large")).unwrap();
+    let path = files.map(|file| file.unwrap().path()).next().unwrap();
+    let start = fs::read(&path).unwrap().windows(4).position(|window| window == &bitmap[..4]).unwrap();
+    fs::File::options().write(true).open(&path).unwrap().write_all_at(b"!", (start + MARKS[2]) as u64).unwrap();
+    assert_eq!(client.call("GETRANGE bitmap 0 3"), "<$$>");
+    client.expect_error("GETRANGE bitmap -4 -1", "does not match its checksum");
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ pub use part::{Part, Reset};
 pub use score::Score;
 pub use siblings::{Sibling, Siblings};
 pub(crate) use states::join;
-pub use states::{ElementRecords, KeyStates, ResetNeed, Unreadable};
+pub use states::{ElementRecords, KeyStates, ResetNeed, StringPart, Unreadable};
 pub use stream::{ConsumerGroup, EntryContent, PendingEntry, StreamId, StreamState};
 pub(crate) use stream::{Lane, Lanes, NoteKind, decode_note, encode_note, merged_note, name_hash};
 pub(super) use string::write_msgpack;

@@ -1,6 +1,7 @@
 //! Reading records, wherever they are kept.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::address::{Name, NameRange};
@@ -38,6 +39,22 @@ impl ResetNeed {
     }
 }
 
+/// Consecutive bytes of a string.
+#[derive(Default)]
+pub struct StringPart {
+    pub offset: usize,
+    pub bytes: Arc<[u8]>,
+}
+
+impl StringPart {
+    /// Reads all of the string of a sibling.
+    pub fn whole(records: &(impl KeyStates + ?Sized), key: &str, dot: Dot) -> Result<Self, Unreadable> {
+        let string = records.siblings(key)?.get(dot).and_then(|sibling| sibling.value.string().cloned());
+        let string = string.ok_or_else(|| Unreadable(format!("key '{key}' lacks the string of {dot}")))?;
+        Ok(Self { offset: 0, bytes: string.into_bytes() })
+    }
+}
+
 /// Reads stored records. A record that does not exist has no siblings; an error never means that.
 pub trait KeyStates {
     /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). It keeps
@@ -52,6 +69,11 @@ pub trait KeyStates {
     /// Returns the digest of a value that was left out, if the store has one.
     fn digest(&self, _key: &str, _dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
         Ok(None)
+    }
+
+    /// Returns at least this range of a string that has a [digest](Self::digest), and all that it had to read for it.
+    fn string_part(&self, key: &str, dot: Dot, _range: Range<usize>) -> Result<StringPart, Unreadable> {
+        StringPart::whole(self, key, dot)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;

@@ -22,6 +22,7 @@ use crate::storage::disk::caches::small::SmallCollection;
 use crate::storage::disk::engine::Engine;
 use crate::storage::disk::engine::strays::HiddenStrays;
 use crate::storage::disk::indexes::StaleRemovals;
+use crate::storage::disk::values::pages::PageCache;
 use crate::storage::files::{self, FileResult};
 
 /// The directory of the first generation.
@@ -42,6 +43,7 @@ pub(crate) struct KeyStore {
     pub(crate) generation: Generation,
     pub(crate) hot: HotKeyCache,
     pub(crate) small_collections: HotKeyCache<SmallCollection>,
+    pub(crate) pages: PageCache,
     pub(crate) empty_ranges: Arc<EmptyRanges>,
     pub(crate) stale_removals: StaleRemovals,
 }
@@ -132,6 +134,7 @@ impl KeyStore {
             generation,
             hot: HotKeyCache::new(options.hot_bytes),
             small_collections: HotKeyCache::new(options.collection_bytes),
+            pages: PageCache::new(options.page_bytes),
             empty_ranges: Arc::default(),
             stale_removals: StaleRemovals::default(),
         }

@@ -33,6 +33,7 @@ use crate::storage::conformance::{ALL, Log, OnDisk, identity, origin, range, val
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
     cache_bytes: 1 << 20,
+    page_bytes: 1 << 20,
     hot_bytes: 1 << 20,
     collection_bytes: 1 << 20,
     block_elements: 4,
@@ -287,6 +288,7 @@ fn store_holds_more_data_than_memory() {
     let directory = OnDisk::new();
     let small = DiskOptions {
         cache_bytes: 1 << 20,
+        page_bytes: 1 << 20,
         hot_bytes: 1 << 20,
         collection_bytes: 1 << 20,
         block_elements: 4,

@@ -154,9 +154,13 @@ impl ValueFiles {
     }
 
     pub(crate) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
+        self.read_bytes(key, pointer).map(|bytes| Value::from_bytes(&bytes))
+    }
+
+    pub(super) fn read_bytes(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
         let problem = match self.handle(pointer.file).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
-            Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(Value::from_bytes(&bytes)),
+            Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(bytes),
             Ok(()) => "does not match its checksum",
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
                 "is missing"

@@ -1,0 +1,97 @@
+//! Reads parts of large values. A stored checksum covers a whole value, so the first read of a part reads and checks all of it,
+//! and notes its *pages* in a cache. For a value in a [value file](super::value_files), the cache has the checksum of each page,
+//! and later reads fetch only their pages. A table can't give a part of a value, so for such a value the cache has the bytes.
+//!
+//! A dot and a key always name the same bytes, so no entry becomes stale.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+
+use super::value_files::ValueFiles;
+use crate::causality::Dot;
+use crate::format::siblings::ValuePointer;
+use crate::types::{Key, StringPart};
+
+const PAGE_BYTES: usize = 16 << 10;
+
+pub(crate) struct PagedValue {
+    pub(crate) key: Key,
+    pub(crate) dot: Dot,
+    /// `None` if the value lies in a table.
+    pub(crate) pointer: Option<ValuePointer>,
+}
+
+impl PagedValue {
+    fn page(&self, index: usize) -> PageId {
+        PageId { dot: self.dot, key: self.key.clone(), index }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct PageId {
+    dot: Dot,
+    key: Key,
+    index: usize,
+}
+
+#[derive(Clone)]
+enum CachedPage {
+    Checksum(u32),
+    Bytes(Arc<[u8]>),
+}
+
+struct PageWeighter;
+
+impl Weighter<PageId, CachedPage> for PageWeighter {
+    fn weight(&self, id: &PageId, page: &CachedPage) -> u64 {
+        let bytes = if let CachedPage::Bytes(bytes) = page { bytes.len() } else { 0 };
+        (2 * size_of::<(PageId, CachedPage)>() + id.key.len() + bytes) as u64
+    }
+}
+
+pub(crate) struct PageCache(Mutex<Cache<PageId, CachedPage, PageWeighter>>);
+
+impl PageCache {
+    pub(crate) fn new(bytes: u64) -> Self {
+        let estimate = usize::try_from(bytes).unwrap_or(usize::MAX) / PAGE_BYTES;
+        Self(Cache::with_weighter(estimate, bytes, PageWeighter).into())
+    }
+
+    /// Returns the pages of this range, unless one is not cached or can't be read as it was. A read of the whole value then
+    /// reports any damage.
+    pub(crate) fn read(&self, files: &ValueFiles, value: &PagedValue, range: Range<usize>) -> Option<StringPart> {
+        let indexes = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
+        let pages: Vec<_> = indexes.clone().map(|index| self.page(files, value, index)).collect::<Option<_>>()?;
+        let bytes = if let [only] = &pages[..] { only.clone() } else { pages.concat().into() };
+        Some(StringPart { offset: indexes.start * PAGE_BYTES, bytes })
+    }
+
+    fn page(&self, files: &ValueFiles, value: &PagedValue, index: usize) -> Option<Arc<[u8]>> {
+        let cached = self.0.lock().get(&value.page(index))?.clone();
+        match cached {
+            CachedPage::Bytes(bytes) => Some(bytes),
+            CachedPage::Checksum(checksum) => {
+                let whole = value.pointer?;
+                let start = index * PAGE_BYTES;
+                let length = PAGE_BYTES.min((whole.length as usize).checked_sub(start)?) as u32;
+                let page = ValuePointer { offset: whole.offset + start as u64, length, checksum, ..whole };
+                files.read_bytes(&value.key, page).ok().map(Arc::from)
+            }
+        }
+    }
+
+    /// Takes all bytes of a value, which must have passed their check.
+    pub(crate) fn keep(&self, value: &PagedValue, whole: &[u8]) {
+        for (index, bytes) in whole.chunks(PAGE_BYTES).enumerate() {
+            let page = match value.pointer {
+                Some(_) => CachedPage::Checksum(crc32fast::hash(bytes)),
+                None => CachedPage::Bytes(bytes.into()),
+            };
+            self.0.lock().insert(value.page(index), page);
+        }
+    }
+}
