@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
 use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping, ReplySize};
+use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping, ReplySize};
 use crate::redis::error::Result;
 use crate::redis::numbers::double_text;
 use crate::redis::reply::Reply;
@@ -32,7 +32,9 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 /// Replies with `reply` of the value of each named element.
 pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
     let key = call.key()?;
-    let mut replies = Vec::new();
+    // The number of names alone may be over the limit.
+    call.turn.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
+    let mut replies = Vec::with_capacity(call.args.len());
     let mut size = ReplySize::default();
     for name in call.args.clone() {
         let value = call.keys.element(&key, kind, name)?;
