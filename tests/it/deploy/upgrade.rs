@@ -8,6 +8,7 @@ mod clearings;
 mod extended;
 mod kinds;
 mod ordered;
+mod streams;
 mod unheard;
 
 use std::collections::BTreeMap;

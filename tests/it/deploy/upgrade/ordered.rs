@@ -1,4 +1,4 @@
-//! Ordered databases, streams and HyperLogLogs need this version on every node.
+//! Ordered databases, streams and HyperLogLogs need release 0.4.0 or later on every node.
 
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use crate::support::process::Launch;
 use crate::support::{free_ports, until};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binary of a release"]
+#[ignore = "needs the binary of a release before 0.4.0"]
 async fn ordered_writes_are_refused_with_the_name_of_an_older_peer() {
     let ports = free_ports::<NODES>();
     let ordered = |id: u32, launch: Launch| {

@@ -1,0 +1,41 @@
+//! Streams, HyperLogLogs and ordered writes pass between this version and a release since 0.4.0.
+
+use serde_json::json;
+
+use super::extended::switch;
+use super::{NODES, previous};
+use crate::redis::client::Client;
+use crate::redis::cluster_with;
+use crate::support::process::Launch;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of release 0.4.0 or later"]
+async fn groups_counts_and_ids_go_on_through_an_upgrade() {
+    let previous = previous();
+    let ordered = |_, launch: Launch| launch.of(Some(&previous)).with("CAUSEWAY_REDIS_ORDERED", "1");
+    let (mut cluster, ports) = cluster_with(ordered).await;
+    Client::connect(ports[0]).call("XGROUP CREATE jobs workers 0 MKSTREAM");
+    let mut writes = 0;
+    for upgraded in 0..=NODES {
+        // Each version adds a job, and the next node delivers it.
+        for (node, port) in ports.into_iter().enumerate() {
+            writes += 1;
+            cluster.until_converged().await;
+            let id = Client::connect(port).call(&format!("PFADD seen {writes}; XADD jobs * n {writes}"));
+            cluster.until_converged().await;
+            let mut worker = Client::connect(ports[(node + 1) % NODES]);
+            let delivered = json!([["jobs", [[id, ["n", writes.to_string()]]]]]);
+            assert_eq!(worker.call("XREADGROUP GROUP workers one STREAMS jobs >"), delivered, "{upgraded} upgraded");
+            assert_eq!(worker.call("SELECT 1; INCR id"), writes);
+        }
+        if upgraded < NODES {
+            cluster.until_converged().await;
+            switch(&mut cluster, upgraded, None).await;
+        }
+    }
+    cluster.until_converged().await;
+    for mut client in ports.map(Client::connect) {
+        client.expect("XLEN jobs; PFCOUNT seen", json!([writes, writes]));
+        assert_eq!(client.call("XPENDING jobs workers")[0], writes);
+    }
+}
