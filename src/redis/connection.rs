@@ -221,7 +221,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
                 }
             }
             Step::Command(command) if command.spec.has(Flag::WaitsForPrimary) => {
-                self.socket.beside(Box::pin(wait_for_primary(&self.server, command.raw.words()))).await?;
+                self.socket.beside(Box::pin(wait_for_primary(self.server, command.raw.words()))).await?;
                 Ok(Wakeup::Turn)
             }
             _ => Ok(Wakeup::Turn),
