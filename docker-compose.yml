@@ -44,6 +44,8 @@ x-environment: &environment
   # See docs/redis/ordered.md.
   CAUSEWAY_REDIS_ORDERED: ${CAUSEWAY_REDIS_ORDERED:-}
   CAUSEWAY_REDIS_ORDERED_MAJORITY: ${CAUSEWAY_REDIS_ORDERED_MAJORITY:-}
+  # See docs/redis/failover.md.
+  CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
   # Containers on `edge` may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .edge
   CAUSEWAY_SECRET_FILE: /run/causeway/secret

@@ -43,6 +43,7 @@ x-environment: &environment
   # See docs/redis/ordered.md.
   CAUSEWAY_REDIS_ORDERED: ${CAUSEWAY_REDIS_ORDERED:-}
   CAUSEWAY_REDIS_ORDERED_MAJORITY: ${CAUSEWAY_REDIS_ORDERED_MAJORITY:-}
+  # See docs/redis/failover.md.
   CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
   # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge}
