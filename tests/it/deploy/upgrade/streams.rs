@@ -6,6 +6,7 @@ use super::extended::switch;
 use super::{NODES, previous};
 use crate::redis::client::Client;
 use crate::redis::cluster_with;
+use crate::support::cluster::Cluster;
 use crate::support::process::Launch;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,6 +32,7 @@ async fn groups_counts_and_ids_go_on_through_an_upgrade() {
         if upgraded < NODES {
             cluster.until_converged().await;
             switch(&mut cluster, upgraded, None).await;
+            replay_at_last_node(&cluster, ports, upgraded, writes).await;
         }
     }
     cluster.until_converged().await;
@@ -38,4 +40,14 @@ async fn groups_counts_and_ids_go_on_through_an_upgrade() {
         client.expect("XLEN jobs; PFCOUNT seen", json!([writes, writes]));
         assert_eq!(client.call("XPENDING jobs workers")[0], writes);
     }
+}
+
+/// An upgraded node creates a group. The node that is upgraded last uses it, and destroys it.
+async fn replay_at_last_node(cluster: &Cluster, ports: [u16; NODES], creator: usize, entries: usize) {
+    assert_eq!(Client::connect(ports[creator]).call("XGROUP CREATE jobs audit 0"), "+OK");
+    cluster.until_converged().await;
+    let mut last = Client::connect(ports[NODES - 1]);
+    assert_eq!(last.call("XREADGROUP GROUP audit one STREAMS jobs >")[0][1].as_array().unwrap().len(), entries);
+    last.expect("XGROUP DELCONSUMER jobs audit one; XGROUP DESTROY jobs audit", json!([entries, 1]));
+    cluster.until_converged().await;
 }
