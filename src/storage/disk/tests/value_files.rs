@@ -107,6 +107,16 @@ fn damage_is_an_error_unless_the_node_was_cut_off() {
 }
 
 #[test]
+fn newest_files_stay_readable_without_the_directory() {
+    // These fill 65 files.
+    let subject = LargeStore::with_keys(65 * 4);
+    assert!(subject.files().len() == 65 && subject.holds(3));
+    fs::remove_dir_all(path(&subject.directory)).unwrap();
+    assert!((4..65 * 4).all(|key| subject.holds(key)));
+    assert!(subject.store.snapshot().unwrap().siblings("3").is_err());
+}
+
+#[test]
 fn values_go_to_tables_if_linking_fails() {
     let mut subject = LargeStore::with_keys(0);
     fs::create_dir_all(path(&subject.directory).join("store/keys/large/new")).unwrap();

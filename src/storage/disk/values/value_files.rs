@@ -24,7 +24,7 @@ use crate::types::Value;
 
 pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
-/// So many of the newest files stay open. A backup can read them even if another program has deleted them.
+/// So many of the newest files stay open. A backup can read them even if another program has deleted the data directory.
 const MAX_OPEN_FILES: usize = 64;
 
 /// The large values of a commit, by their op and key.
@@ -79,7 +79,7 @@ impl ValueFiles {
         Ok(files)
     }
 
-    /// If the file can't be opened, each read tries again and reports why.
+    /// If the file can't be opened, a read will report why.
     fn keep_open(&self, file: u64) {
         let Ok(handle) = File::open(self.path(file)) else { return };
         let open = &mut self.lock().open;
@@ -89,9 +89,12 @@ impl ValueFiles {
         }
     }
 
+    /// A single missing file is damage, which a peer can repair. So a file that was kept open serves only if all keys are gone.
     fn handle(&self, file: u64) -> io::Result<Arc<File>> {
-        let kept = self.lock().open.get(&file).cloned();
-        kept.map_or_else(|| File::open(self.path(file)).map(Arc::new), Ok)
+        File::open(self.path(file)).map(Arc::new).or_else(|error| {
+            let are_keys_gone = self.directory.parent().is_some_and(|keys| !keys.exists());
+            self.lock().open.get(&file).filter(|_| are_keys_gone).cloned().ok_or(error)
+        })
     }
 
     /// Returns the counts to store with a checkpoint; `None` if there are no files.
