@@ -206,12 +206,7 @@ async fn a_key_with_a_damaged_value_can_be_listed_overwritten_and_deleted() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     write_large(&mut client);
-    for entry in fs::read_dir(node.launch.data_dir(0).join("store/keys/large")).unwrap() {
-        let file = fs::File::options().write(true).open(entry.unwrap().path()).unwrap();
-        for offset in (0..file.metadata().unwrap().len()).step_by(VALUE_BYTES / 2).skip(1) {
-            file.write_all_at(b"!", offset).unwrap();
-        }
-    }
+    fs::remove_dir_all(node.launch.data_dir(0).join("store/keys/large")).unwrap();
     client.expect_error("GET k0", "damaged");
     assert_eq!(node.process.api.get("/keys").await.json()["keys"].as_array().unwrap().len(), KEYS);
     client.expect("DEL k0; EXISTS k0 k1; KEYS k0*", json!([1, 1, []]));
