@@ -85,7 +85,7 @@ pub(super) fn wait(
 ) -> Result<()> {
     let blocked = earlier.map_or_else(|| BlockedPop::new(call.server, keys, awaited, timeout).map(Arc::new), Ok)?;
     if call.turn.queues_waiters {
-        blocked.waiter.set_alarm(&call.keys)?;
+        blocked.waiter.set_alarm(call.keys)?;
         blocked.waiter.enter();
     }
     call.session.unfinished = Some(Unfinished::Pop(blocked));
