@@ -199,6 +199,22 @@ async fn partitioned_node_accepts_writes_and_catches_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker Swarm"]
+async fn new_service_starts_after_the_running_ones_are_updated() {
+    let stack = Stack::up();
+    let container = stack.container(0);
+    docker(&["service", "rm", &stack.service(0)]);
+    let is_gone =
+        async || docker(&["ps", "--all", "--quiet", "--filter", &format!("id={container}")]).is_empty().then_some(());
+    until(is_gone, async || "node0 still runs".to_owned()).await;
+    let output = stack.deploy(&[]);
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stdout);
+    let awaited = said.lines().filter_map(|line| line.strip_prefix("-- waiting until ")?.strip_suffix(" is healthy"));
+    assert_eq!(awaited.collect::<Vec<_>>(), [1, 2, 0].map(|node| stack.service(node)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker Swarm"]
 async fn data_survives_stack_redeployment() {
     let stack = Stack::up();
     let kept = BTreeMap::from([(format!("{}-kept", stack.name), unique("kept"))]);
