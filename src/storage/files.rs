@@ -99,16 +99,23 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Checks that the next start would find a file or a directory at its path. If `open` is given, the path must still lead to that
-/// file: writes to a deleted file succeed. Other errors are left to the next read or write.
-pub(super) fn check_in_place(path: &Path, open: Option<&File>) -> io::Result<()> {
-    let is_gone = match fs::metadata(path) {
-        Ok(found) => open.and_then(|file| file.metadata().ok()).is_some_and(|open| open.ino() != found.ino()),
-        Err(error) => {
-            matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::StaleNetworkFileHandle)
-        }
+/// Checks that the next start would find something at this path.
+pub(super) fn check_exists(path: &Path) -> io::Result<()> {
+    // Not `stat`: after that, Linux updates the file's times at its next write, which slows a short commit down.
+    check_found(path, rustix::fs::access(path, Access::EXISTS).map(|()| true).map_err(Into::into))
+}
+
+/// Checks that the path still leads to an open file. Writes to a deleted file succeed.
+pub(super) fn check_same_file(path: &Path, open: &File) -> io::Result<()> {
+    check_found(path, fs::metadata(path).and_then(|found| Ok(found.ino() == open.metadata()?.ino())))
+}
+
+/// Leaves errors that don't mean a missing file to the next read or write.
+fn check_found(path: &Path, is_found: io::Result<bool>) -> io::Result<()> {
+    let is_missing = |error: io::Error| {
+        matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::StaleNetworkFileHandle)
     };
-    if !is_gone {
+    if is_found.unwrap_or_else(|error| !is_missing(error)) {
         return Ok(());
     }
     Err(io::Error::other(format!(

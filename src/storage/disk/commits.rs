@@ -48,6 +48,7 @@ impl CommitState {
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
         engine.directory.allow(needed).map_err(StorageError::File)?;
         let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
+        engine.directory.check_lock().map_err(StorageError::File)?;
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off
             && engine.directory.allow_pointers()

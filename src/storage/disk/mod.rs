@@ -256,7 +256,7 @@ impl DiskStorage {
     }
 
     /// Checks that no other program has taken away a part of the directory that the next start needs. After an error, all
-    /// commits fail. A commit checks only the file that it has written.
+    /// commits fail. A commit checks only the lock, and that its file exists.
     pub fn check_in_place(&self) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
         let checks = [

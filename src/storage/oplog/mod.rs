@@ -300,13 +300,13 @@ impl Appender {
         parts.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
         self.write(&mut parts, start).at(&self.segment.path).map_err(StorageError::File)?;
-        self.check_in_place().map_err(StorageError::File)?;
+        files::check_exists(&self.segment.path).map_err(StorageError::File)?;
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
     /// Checks that the next start would find the file that is appended to.
     pub(super) fn check_in_place(&self) -> io::Result<()> {
-        files::check_in_place(&self.segment.path, Some(&self.segment.file))
+        files::check_same_file(&self.segment.path, &self.segment.file)
     }
 
     fn write(&mut self, commit: &mut [IoSlice], start: u64) -> io::Result<()> {

@@ -104,7 +104,7 @@ impl Generation {
     }
 
     pub(crate) fn check_in_place(&self) -> io::Result<()> {
-        files::check_in_place(&self.path, None)
+        files::check_exists(&self.path)
     }
 
     /// Sets whether the log names it.

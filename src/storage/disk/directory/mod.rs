@@ -156,8 +156,13 @@ impl LockedDirectory {
     }
 
     pub(super) fn check_in_place(&self) -> io::Result<()> {
-        files::check_in_place(&self.path.join(IDENTITY), None)?;
-        files::check_in_place(&self.path.join(LOCK), Some(&self.lock))
+        files::check_exists(&self.path.join(IDENTITY))?;
+        self.check_lock()
+    }
+
+    /// Checks that the path still leads to the directory that this process has locked.
+    pub(super) fn check_lock(&self) -> io::Result<()> {
+        files::check_same_file(&self.path.join(LOCK), &self.lock)
     }
 
     pub(super) fn is_new(&self) -> bool {
