@@ -8,6 +8,19 @@
 # The image needs a C++ compiler, which the `slim` variant lacks.
 ARG BUILD_IMAGE=rust:1.95-bookworm
 
+# The workspace with an empty file for each crate, and without the tests and benchmarks, whose files cargo would ask for.
+# An edit of the sources does not change it.
+FROM ${BUILD_IMAGE} AS skeleton
+WORKDIR /skeleton
+COPY . .
+RUN find src clients -type f ! -name Cargo.toml -delete && find src clients -type l -delete && find . -type d -empty -delete \
+ && for manifest in $(find . -name Cargo.toml); do \
+      awk '/^\[/ { skip = /^\[\[(bench|test|example)\]\]/ } !skip' "$manifest" >Cargo.deps && mv Cargo.deps "$manifest" || exit; \
+    done \
+ && for member in src/*/; do touch "$member/lib.rs"; done \
+ && for member in . benches clients/* tests/*; do mkdir -p "$member/src" && echo 'fn main() {}' >"$member/src/main.rs"; done \
+ && for member in benches clients/* tests/*; do touch "$member/src/lib.rs"; done
+
 FROM ${BUILD_IMAGE} AS build
 # `dev` builds faster and serves to test this file.
 ARG PROFILE=release
@@ -15,28 +28,14 @@ ARG PROFILE=release
 ARG CARGO_BUILD_JOBS=4
 WORKDIR /build
 
-# Dependencies first, from the manifests alone, so that an edit of the sources doesn't build them again.
-# Tests and benchmarks named in the manifest are left out: cargo would ask for their files.
-# Members of the workspace that only serve tests need be no more than named.
-COPY Cargo.toml Cargo.lock ./
-COPY tests tests
-COPY benches benches
-COPY clients/rust/Cargo.toml clients/rust/
-COPY deploy deploy
-COPY protocol/Cargo.toml protocol/
-RUN for manifest in Cargo.toml tests/*/Cargo.toml benches/Cargo.toml clients/*/Cargo.toml; do \
-      awk '/^\[/ { skip = /^\[\[(bench|test|example)\]\]/ } !skip' "$manifest" >Cargo.deps && mv Cargo.deps "$manifest" || exit; \
-    done \
- && for member in tests/* benches clients/* protocol; do mkdir "$member/src" && touch "$member/src/lib.rs" && echo 'fn main() {}' >"$member/src/main.rs"; done \
- && mkdir src && touch src/lib.rs && echo 'fn main() {}' >src/main.rs \
- && deploy/binary --dependencies --profile "$PROFILE" \
- && rm -r src protocol clients/rust/src
+# Dependencies first, so that an edit of the sources doesn't build them again.
+COPY --from=skeleton /skeleton .
+RUN deploy/binary --dependencies --profile "$PROFILE"
 
 COPY clients/rust/src clients/rust/src
-COPY protocol protocol
 COPY src src
 ARG REVISION=unknown
-RUN touch clients/rust/src/lib.rs protocol/src/lib.rs src/lib.rs src/main.rs \
+RUN touch clients/rust/src/lib.rs src/*/lib.rs src/main.rs \
  && deploy/binary --profile "$PROFILE" \
  && mkdir -p /image/data \
  && cp target/*/causeway /image/causeway \

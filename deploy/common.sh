@@ -21,6 +21,9 @@ fail() {
   exit 1
 }
 
+# The options of cargo that select the program and its crates.
+released_packages=(--workspace --exclude=causeway-{benches,checker,simulation})
+
 # The version and the revision that label images and releases.
 version() { sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1; }
 revision() { git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null || echo unknown; }

@@ -1,6 +1,7 @@
 //! Starts the parts of a node, each with its own options from the configuration, and stops them in order. Only wiring.
 
 mod servers;
+mod signals;
 
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
@@ -12,20 +13,18 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use causeway::background::{self, watched};
-use causeway::cli;
-use causeway::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
-use causeway::http::{self, HttpOptions};
-use causeway::listen::{ExpressThread, Workers};
-use causeway::node::{self, AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
-use causeway::observability::metrics::{self, MetricsOptions, NodeMetrics};
-use causeway::observability::telemetry::{Telemetry, TelemetryError};
-use causeway::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
-use causeway::replication::{self, EndpointOptions, SenderOptions};
-use causeway::security::secrets;
-use causeway::signals::Signals;
-use causeway::storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
-use causeway::types::RemovalBudgets;
+use causeway_cli::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
+use causeway_http::HttpOptions;
+use causeway_net::listen::{ExpressThread, Workers};
+use causeway_net::security::secrets;
+use causeway_node::{AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
+use causeway_observability::metrics::{self, MetricsOptions, NodeMetrics};
+use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
+use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
+use causeway_protocol::types::RemovalBudgets;
+use causeway_replication::{EndpointOptions, SenderOptions};
+use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
+use causeway_util::background::{self, watched};
 use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
@@ -35,6 +34,7 @@ use tokio::time::timeout;
 use tracing::{Instrument, error, info, info_span, warn};
 
 use self::servers::{ListenerTask, ServerParts, bind, http_options, serve};
+use self::signals::Signals;
 
 /// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
 /// CPU time.
@@ -70,8 +70,10 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
 }
 
 fn main() -> ExitCode {
-    let line =
-        cli::parse(REVISION, SETTINGS.iter().map(|setting| (setting.variable(), setting.default, setting.about)));
+    let line = causeway_cli::parse(
+        REVISION,
+        SETTINGS.iter().map(|setting| (setting.variable(), setting.default, setting.about)),
+    );
     let input = ConfigSources {
         environment: std::env::vars_os().collect(),
         arguments: line.node.map(|node| Arguments { id: node.id, port: node.port, peer_ports: node.peer_ports }),
@@ -80,9 +82,9 @@ fn main() -> ExitCode {
     if let Some(command) = &line.command {
         let own = || {
             let (listen, certificate) = config::load_own(&input).map_err(|problems| problems.to_string())?;
-            Ok(cli::EnvironmentNode { listen, certificate })
+            Ok(causeway_cli::EnvironmentNode { listen, certificate })
         };
-        return cli::run(command, &own);
+        return causeway_cli::run(command, &own);
     }
     match config::load(&input) {
         Ok(config) => run(config),
@@ -127,7 +129,8 @@ fn run(config: Config) -> ExitCode {
 fn start_telemetry(config: &Config) -> Result<(Runtime, Telemetry), StartError> {
     let runtime = Runtime::new().map_err(system("can't start the runtime"))?;
     let inside = runtime.enter();
-    let telemetry = Telemetry::init(config.node, &config.cluster, &config.log, config.log_format)?;
+    let format = if config.logs_json { LogFormat::Json } else { LogFormat::Pretty };
+    let telemetry = Telemetry::init(config.node, &config.cluster, &config.log, format)?;
     drop(inside);
     Ok((runtime, telemetry))
 }
@@ -171,20 +174,21 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let role_runtime = roles.as_ref().and_then(|express| express.workers.runtimes().next());
     let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
     let (stop, _) = watch::channel(false);
-    let workers = Workers::start("serve", available_parallelism().map_or(1, NonZero::get), node::deliver_replies);
+    let workers =
+        Workers::start("serve", available_parallelism().map_or(1, NonZero::get), causeway_node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
     let endpoint = EndpointOptions {
         keys,
         boot: getrandom::u64()?,
         max_op_bytes: max_op_bytes(&config),
-        metrics: replication::GuardMetrics::register(&registry),
+        metrics: causeway_replication::GuardMetrics::register(&registry),
     };
     let api = HttpOptions {
         sampler: telemetry.sampler(),
         tls: tls.clients().is_some(),
         stopping: Some(stop.subscribe()),
-        metrics: http::HttpMetrics::register(&registry),
+        metrics: causeway_http::HttpMetrics::register(&registry),
         clients,
         ..http_options(&config)
     };
@@ -192,7 +196,8 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
         ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
     let servers = serve(&config, listeners, parts, roles.as_ref());
     // A node that asked for roles before it answers would take itself for cut off.
-    let _senders = replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
+    let _senders =
+        causeway_replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
     start.in_scope(|| banner(&config));
     drop(start);
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
@@ -201,7 +206,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
 /// Starts the thread that asks for role reports and gives them. If these waited behind clients, a busy node would seem cut off.
 fn start_role_thread() -> Result<ExpressThread, StartError> {
     let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
-    Ok(ExpressThread { mark: replication::ROLE_MARK, workers: workers.into() })
+    Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
 }
 
 /// Waits for a signal or the failure of a background task, then stops the node. Returns whether it was a signal, and all work
@@ -262,9 +267,9 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
     };
-    let running = node::start(options, Arc::new(storage), recovered, observer);
+    let running = causeway_node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
-    let address = |(host, port)| node::ClientAddress { host, port };
+    let address = |(host, port)| causeway_node::ClientAddress { host, port };
     if let Some(redis) = config.redis_advertise.clone() {
         running.handle.advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }

@@ -4,19 +4,19 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway::background::watched;
-use causeway::budget::Budget;
-use causeway::config::{Config, PeerListen};
-use causeway::console;
-use causeway::http::{self, HttpOptions};
-use causeway::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
-use causeway::node::NodeHandle;
-use causeway::observability::metrics::watches::{self, LimitWatch};
-use causeway::redis::scripts::ScriptLimits;
-use causeway::redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
-use causeway::replication::{self, EndpointOptions};
-use causeway::requests::RequestMetrics;
-use causeway::security::tls::ActiveTls;
+use causeway_cli::config::{Config, PeerListen};
+use causeway_http::HttpOptions;
+use causeway_http::console;
+use causeway_net::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
+use causeway_net::security::tls::ActiveTls;
+use causeway_node::NodeHandle;
+use causeway_observability::metrics::watches::{self, LimitWatch};
+use causeway_observability::requests::RequestMetrics;
+use causeway_redis::scripts::ScriptLimits;
+use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway_replication::EndpointOptions;
+use causeway_util::background::watched;
+use causeway_util::budget::Budget;
 use futures_util::FutureExt;
 use prometheus::Registry;
 use rustix::net::sockopt;
@@ -101,8 +101,8 @@ pub(super) fn serve(
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
     let redis =
         listeners.redis.map(|listener| (listener, redis_options(config, &api, redis_bodies, redis_answers, registry)));
-    let mut clients = http::router(node.clone(), api).merge(console::router());
-    let peers = replication::router(node.clone(), endpoint);
+    let mut clients = causeway_http::router(node.clone(), api).merge(console::router());
+    let peers = causeway_replication::router(node.clone(), endpoint);
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
         + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);
@@ -211,16 +211,16 @@ fn connection_limit(whose: &'static str, connections: listen::ListenerMetrics) -
 }
 
 pub(super) fn http_options(config: &Config) -> HttpOptions {
-    let limits = http::HttpLimits {
+    let limits = causeway_http::HttpLimits {
         key_bytes: config.limits.key_bytes,
         value_bytes: config.limits.value_bytes,
         request_bytes: config.limits.request_bytes,
         entries: config.limits.entries,
-        ..http::HttpLimits::default()
+        ..causeway_http::HttpLimits::default()
     };
-    let hosts = http::AllowedHosts::new(config.hosts.iter().map(String::as_str));
+    let hosts = causeway_http::AllowedHosts::new(config.hosts.iter().map(String::as_str));
     let traces_url = config.traces_url.clone();
-    let resolve = if config.shows_newest { http::Resolve::Newest } else { http::Resolve::Arrival };
+    let resolve = if config.shows_newest { causeway_http::Resolve::Newest } else { causeway_http::Resolve::Arrival };
     HttpOptions { limits, hosts, resolve, traces_url, revision: REVISION, ..HttpOptions::default() }
 }
 
@@ -231,7 +231,7 @@ fn redis_options(
     answers: Arc<Budget>,
     registry: &Registry,
 ) -> RedisOptions {
-    let http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, .. } = api.limits;
+    let causeway_http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, .. } = api.limits;
     let result_bytes = config.max_result_bytes;
     let scripts =
         ScriptLimits { time: Duration::from_millis(config.max_script_ms), memory_bytes: config.max_script_bytes };

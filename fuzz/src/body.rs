@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use causeway::http::{HttpLimits, bodies};
-use causeway::types::{Add, Change, ExpiryChange, MAX_TTL_MS, Ttl};
+use causeway_http::{HttpLimits, bodies};
+use causeway_protocol::types::{Add, Change, ExpiryChange, MAX_TTL_MS, Ttl};
 
 /// Parses bodies of the client API. The first byte selects the kind of request and the limits. A body is refused, or
 /// all its entries are within the limits.

@@ -1,6 +1,6 @@
 //! The fuzz target `libraries`, which needs the server's crate.
 
-use causeway::redis::scripts::libraries::{compiler, new_lua};
+use causeway_redis::scripts::libraries::{compiler, new_lua};
 
 pub const SCRIPT: &str = include_str!("libraries.lua");
 

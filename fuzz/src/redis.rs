@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway::budget::Budget;
-use causeway::causality::NodeId;
-use causeway::listen::{Endpoints, ListenOptions, WireProtocol};
-use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
-use causeway::redis::scripts::ScriptLimits;
-use causeway::redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
-use causeway::replica::{ReplicaOptions, Seed};
-use causeway::requests::RequestMetrics;
-use causeway::storage::{DiskStorage, StoreIdentity};
+use causeway_net::listen::{Endpoints, ListenOptions, WireProtocol};
+use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway_observability::requests::RequestMetrics;
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{ReplicaOptions, Seed};
+use causeway_redis::scripts::ScriptLimits;
+use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway_storage::{DiskStorage, StoreIdentity};
+use causeway_util::budget::Budget;
 use prometheus::Registry;
 use tokio::io::{AsyncRead, AsyncReadExt, join};
 

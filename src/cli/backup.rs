@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use causeway_client::{RawRequest, RawResponse};
+use causeway_storage::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -13,7 +14,6 @@ use super::client::{NodeClient, check_status, of_type};
 use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, Table, counted};
-use crate::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
 
 /// The arguments of `causeway backup`.
 #[derive(Clone, Debug, Args)]

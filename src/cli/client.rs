@@ -8,12 +8,12 @@ use std::time::Duration;
 use std::{env, fs};
 
 use causeway_client::{Client, RawRequest, RawResponse};
+use causeway_net::security::{auth, tls};
+use causeway_util::text;
 use serde::de::DeserializeOwned;
 
 use super::failure::{CliError, NoAnswer};
 use super::nodes::{NodeAddresses, NodeLookup};
-use crate::security::{auth, tls};
-use crate::text;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -18,6 +18,6 @@ pub struct CompletionsArgs {
 pub(super) fn run(completions: &CompletionsArgs) -> Result<(), CliError> {
     // Do not write the script directly to the output: if that is closed, the generator panics.
     let mut script = Vec::new();
-    generate(completions.shell, &mut CommandLine::command(), env!("CARGO_PKG_NAME"), &mut script);
+    generate(completions.shell, &mut CommandLine::command(), "causeway", &mut script);
     output::bytes(&script)
 }

@@ -8,12 +8,12 @@ use std::error::Error;
 use std::time::Duration;
 
 use causeway_client::{Client, RawRequest};
+use causeway_net::security::tls::{self, ServerTrust};
 use clap::Args;
 use reqwest::StatusCode;
 
 use super::failure::CliError;
 use super::nodes::EnvironmentNode;
-use crate::security::tls::{self, ServerTrust};
 
 /// The time limit for the node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,13 +4,13 @@ use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use causeway_net::security::secrets::clean_pem;
+use causeway_net::security::tls::{self, CertifiedIdentity, InvalidTlsFile, ServerTrust, TrustedAuthorities};
 use clap::Args;
 use reqwest::Url;
 use rustls::ClientConfig;
 
 use super::failure::CliError;
-use crate::security::secrets::clean_pem;
-use crate::security::tls::{self, CertifiedIdentity, InvalidTlsFile, ServerTrust, TrustedAuthorities};
 
 /// The node that this environment configures.
 #[derive(Clone, Debug)]

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use causeway_net::security::secrets::{self, SecretOrigin};
 use clap::Args;
 
 use super::failure::CliError;
 use super::output;
-use crate::security::secrets::{self, SecretOrigin};
 
 /// The arguments of `causeway secret`.
 #[derive(Clone, Debug, Args)]

@@ -5,13 +5,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use causeway_net::security::auth::{self, InvalidTokens, Tokens};
+use causeway_net::security::secrets;
 use clap::Args;
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use super::failure::CliError;
 use super::output;
-use crate::security::auth::{self, InvalidTokens, Tokens};
-use crate::security::secrets;
 
 const USE_ADD_TO: &str = "--add-to FILE adds only the hash to the nodes' file, and prints the token";
 

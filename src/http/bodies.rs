@@ -2,11 +2,12 @@
 //!
 //! No body causes a panic, and none over the limits is accepted.
 
-use crate::http::common::body::decode;
-use crate::http::common::json;
-use crate::http::common::options::HttpLimits;
-use crate::http::common::problem::Problem;
-use crate::types::{Change, Key};
+use causeway_protocol::types::{Change, Key};
+
+use crate::common::body::decode;
+use crate::common::json;
+use crate::common::options::HttpLimits;
+use crate::common::problem::Problem;
 
 /// Why a body is refused, for people.
 #[derive(Debug, thiserror::Error)]

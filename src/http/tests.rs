@@ -2,14 +2,14 @@
 
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::{Change, MAX_TTL_MS, Ttl};
 use proptest::prelude::*;
 
 use super::common::view::{ValueBudget, time};
 use super::common::{encoding, headers, json, query, ttl};
 use super::data::session;
 use super::*;
-use crate::causality::WallMs;
-use crate::types::{Change, MAX_TTL_MS, Ttl};
 
 fn with(name: HeaderName, values: &[&str]) -> HeaderMap {
     values.iter().map(|value| (name.clone(), HeaderValue::from_str(value).unwrap())).collect()
@@ -177,6 +177,6 @@ fn add_uses_the_ttl_of_its_request() {
         (r#""ttl": 1"#, Some(Ttl::Millis(1_000))),
     ] {
         let changes = json::changes(&format!(r#"{{{more}, "add": {{"n": 2.0}}}}"#), &HttpLimits::default());
-        assert_eq!(changes.unwrap(), [("n".into(), Change::Add(crate::types::Add::new(2, ttl)))]);
+        assert_eq!(changes.unwrap(), [("n".into(), Change::Add(causeway_protocol::types::Add::new(2, ttl)))]);
     }
 }

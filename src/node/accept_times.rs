@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use crate::causality::Origin;
-use crate::replica::OpRange;
+use causeway_protocol::causality::Origin;
+use causeway_protocol::replica::OpRange;
 
 const MAX_GROUPS: usize = 16_384;
 
@@ -70,8 +70,9 @@ impl AcceptTimes {
 mod tests {
     use std::time::Duration;
 
+    use causeway_protocol::causality::{Dot, Incarnation, NodeId};
+
     use super::*;
-    use crate::causality::{Dot, Incarnation, NodeId};
 
     const ORIGIN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use causeway_util::budget::{Budget, Lease, Waitlist};
 use parking_lot::Mutex;
-
-use crate::budget::{Budget, Lease, Waitlist};
 
 /// The number of permits while answers are late. This is enough to keep a disk busy.
 const FEW: usize = 64;

@@ -3,11 +3,11 @@
 
 use std::fmt;
 
+use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use super::NodeHandle;
-use crate::replica::LinkId;
 
 /// A boot. It is displayed as a hash, because the number also seeds hash tables that clients fill. `causeway copy` compares
 /// the hashes of different nodes, so all releases must compute the same.

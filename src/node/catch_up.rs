@@ -15,12 +15,12 @@ mod tests;
 
 use std::time::Duration;
 
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{Input, LinkView, MonoMs, Statement, View};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::NodeHandle;
-use crate::causality::NodeId;
-use crate::replica::{Input, LinkView, MonoMs, Statement, View};
 
 /// How long after the start requests wait for the peers.
 const START_WAIT: Duration = Duration::from_secs(2);

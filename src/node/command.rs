@@ -2,6 +2,11 @@
 
 use std::time::Instant;
 
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::replica::{
+    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, Write, WriteError,
+};
+use causeway_storage::{StateBuilder, StorageError};
 use tokio::sync::oneshot;
 
 use super::admission::Permit;
@@ -9,9 +14,6 @@ use super::draining::OpenWrite;
 use super::replies::{ReplyBatches, ReplySender};
 use super::state_transfer::TransferProgress;
 use super::transaction::Transaction;
-use crate::causality::VersionVector;
-use crate::replica::{AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, Write, WriteError};
-use crate::storage::{StateBuilder, StorageError};
 
 pub(super) type WriteReply = Result<AcceptedWrite, WriteError>;
 

@@ -5,11 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
+use causeway_protocol::replica::Checkpoint;
+use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
+
 use super::command::WorkOutcome;
 use super::keyspace_events::KeyspaceEvents;
 use super::observer::Observer;
-use crate::replica::Checkpoint;
-use crate::storage::{CommitBatch, StateBuilder, Storage, StorageError};
 
 /// A change of the store. The committer reports the outcome of each to the owner.
 pub(super) enum Work {

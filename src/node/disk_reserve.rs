@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use crate::replica::{DiskShortage, Op, Write};
+use causeway_protocol::replica::{DiskShortage, Op, Write};
 
 /// The most that deletes leave to flushes and compactions.
 const MAX_LAST_PART_BYTES: u64 = 256 << 20;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
+use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::handle::NodeHandle;
 use super::wall_now;
-use crate::causality::{NodeId, VersionVector, WallMs};
-use crate::replica::{LinkId, LinkView, OpRange, View};
 
 /// This node takes no client writes because it is being drained. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

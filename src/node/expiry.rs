@@ -6,14 +6,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{Write, WriteError};
+use causeway_protocol::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
+use causeway_storage::Storage;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::{NodeHandle, SubmitError};
-use crate::causality::WallMs;
-use crate::replica::{Write, WriteError};
-use crate::storage::Storage;
-use crate::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -72,7 +72,7 @@ impl GarbageSearch {
 }
 
 impl NodeHandle {
-    /// Returns the time by which values expire; see [`Siblings::show`](crate::types::Siblings::show).
+    /// Returns the time by which values expire; see [`Siblings::show`](causeway_protocol::types::Siblings::show).
     pub fn cluster_time(&self) -> WallMs {
         self.shared.view.borrow().time.at(self.mono_time())
     }

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::replica::{BEAT_MS, HURRY_MS};
+use causeway_protocol::replica::{BEAT_MS, HURRY_MS};
 
 /// Fewer clients never wait for each other.
 const MIN_WRITES: usize = 5;

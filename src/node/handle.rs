@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::{Dot, NodeId, WallMs};
+use causeway_protocol::replica::{
+    AcceptedWrite, Input, LinkId, MonoMs, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError,
+};
+use causeway_storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
 use tokio::sync::{oneshot, watch};
 
 use super::admission::{Admission, Overloaded, Permit};
@@ -24,11 +29,6 @@ use super::roles::Roles;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::versions::OlderPeer;
 use super::waiters::KeyWaiters;
-use crate::causality::{Dot, NodeId, WallMs};
-use crate::replica::{
-    AcceptedWrite, Input, LinkId, MonoMs, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError,
-};
-use crate::storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
 
 /// The members of the cluster by this node's configuration.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub(super) struct HandleShared {
     pub(super) epoch: Instant,
     /// The number of the beat in which the replica last got [`Input::Hurry`].
     pub(super) hurried_beat: AtomicU64,
-    /// A lower bound of [`StoredVersions::held`](crate::storage::StoredVersions), which saves a lock.
+    /// A lower bound of [`StoredVersions::held`](causeway_storage::StoredVersions), which saves a lock.
     pub(super) held_protocol: AtomicU32,
 }
 
@@ -173,7 +173,7 @@ impl NodeHandle {
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }
 
-    /// Passes on a peer's answer to a [`SendOrder`](crate::replica::SendOrder).
+    /// Passes on a peer's answer to a [`SendOrder`](causeway_protocol::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
         self.shared.peers.boots.note_answer(link, answer.receiver.boot);
         self.feed(Input::Answered { link, carried, answer });
@@ -184,7 +184,7 @@ impl NodeHandle {
         self.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
     }
 
-    /// Reports that a [`SendOrder`](crate::replica::SendOrder) failed.
+    /// Reports that a [`SendOrder`](causeway_protocol::replica::SendOrder) failed.
     pub fn send_failed(&self, link: LinkId, rejection: Option<Rejection>) {
         self.feed(Input::SendFailed { link, rejection });
     }

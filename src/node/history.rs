@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::format::report::LatencyReport;
+use causeway_protocol::replica::OpRange;
 use parking_lot::Mutex;
 
 use super::accept_times::AcceptTimes;
-use crate::causality::{NodeId, WallMs};
-use crate::format::report::LatencyReport;
-use crate::replica::OpRange;
 
 /// How many commits are remembered. All ops of a commit become visible at the same time.
 const MAX_COMMITS: usize = 65_536;
@@ -189,8 +189,9 @@ fn end_us(class: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Incarnation, Origin};
+
     use super::*;
-    use crate::causality::{Incarnation, Origin};
 
     const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 

@@ -8,12 +8,12 @@ use std::collections::VecDeque;
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::replica::Input;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::command::{Command, WorkOutcome};
 use super::gathering::{FULL_WRITES, Gathering};
-use crate::replica::Input;
 
 const WRITERS: usize = 2;
 /// So many bytes of keys and values are worth a wake-up. A writer takes no more at once, so that the disk gets them while

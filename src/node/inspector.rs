@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::format;
+use causeway_protocol::format::report::{
+    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, WriteReceipt,
+};
+use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
+use causeway_storage::{BatchLimit, Damage, DiskSpace, LogSize, StorageError, StoredOp};
+
 use super::handle::{ConfiguredMembers, NodeHandle};
 use super::state_transfer::{TransferProgress, TransferTotals};
 use super::versions;
-use crate::causality::{Dot, WallMs};
-use crate::format;
-use crate::format::report::{
-    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, WriteReceipt,
-};
-use crate::replica::{LinkId, LinkView, OpRange, View};
-use crate::storage::{BatchLimit, Damage, DiskSpace, LogSize, StorageError, StoredOp};
 
 /// A handle for reports, receipts, latencies and sizes. Cheap to clone.
 #[derive(Clone)]
@@ -207,9 +208,10 @@ fn not_understood(view: &View, link: &LinkView, lacks: &[OpRange]) -> Option<Str
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Incarnation, NodeId, Origin, VersionVector};
+    use causeway_protocol::replica::Protocol;
+
     use super::*;
-    use crate::causality::{Incarnation, NodeId, Origin, VersionVector};
-    use crate::replica::Protocol;
 
     #[test]
     fn peer_without_state_transfer_is_reported() {

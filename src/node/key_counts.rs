@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::KeyCounts;
+use causeway_storage::{CountedKeys, StorageError};
+use causeway_util::background::watched;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::NodeHandle;
-use crate::background::watched;
-use crate::causality::WallMs;
-use crate::storage::{CountedKeys, StorageError};
-use crate::types::KeyCounts;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After the task has read all keys, it rests so many times as long.

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use crate::causality::{Dot, Origin};
-use crate::replica::Op;
-use crate::types::Key;
-use crate::types::key_name::{database_of, name_of};
+use causeway_protocol::causality::{Dot, Origin};
+use causeway_protocol::replica::Op;
+use causeway_protocol::types::Key;
+use causeway_protocol::types::key_name::{database_of, name_of};
 
 /// The limit for double pops and for lost updates since the start, and for ordered writes in one [`PERIOD`].
 const MAX_KEYS: usize = 100;

@@ -5,8 +5,9 @@
 
 use std::sync::{Arc, OnceLock};
 
+use causeway_protocol::types::Message;
+
 use super::NodeHandle;
-use crate::types::Message;
 
 /// Takes the messages for a node's subscribers. The owner calls it, so its methods must return at once.
 pub trait MessageSink: Send + Sync + 'static {

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use tracing::Span;
-
-use crate::causality::NodeId;
-use crate::replica::{LinkId, OpRange, PeerChange, View, Visible};
 
 pub trait Observer: Send + Sync + 'static {
     /// An op became visible on this node.

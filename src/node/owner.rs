@@ -5,6 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::{Dot, NodeId, VersionVector};
+use causeway_protocol::replica::{
+    DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
+    SendOrder, View, Visible, Write,
+};
+use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::catch_up::CatchUpTracker;
@@ -23,12 +29,6 @@ use super::trimming::{CHECK_INTERVAL, Trimming};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
 use super::wall_now;
-use crate::causality::{Dot, NodeId, VersionVector};
-use crate::replica::{
-    DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    SendOrder, View, Visible, Write,
-};
-use crate::storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 
 pub(super) struct Owner {
     pub(super) own: NodeId,

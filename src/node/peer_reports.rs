@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format::report::{NodeReport, ReportRequest};
+use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::replica::LinkId;
+use causeway_storage::StorageError;
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
@@ -11,11 +16,6 @@ use tokio::time::timeout;
 use super::boots::KnownBoots;
 use super::handle::NodeHandle;
 use super::inspector::Inspector;
-use crate::causality::Dot;
-use crate::format::report::{NodeReport, ReportRequest};
-use crate::format::role::OrderedSettings;
-use crate::replica::LinkId;
-use crate::storage::StorageError;
 
 /// A peer is not asked again within this time, and this node's own report is used again.
 const FRESH: Duration = Duration::from_millis(400);

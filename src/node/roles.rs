@@ -1,20 +1,20 @@
 //! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
-//! `replication` makes the calls. [`crate::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
+//! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
 //! answers, and the standing of [ordered writes](super::ordering). Nothing is stored.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::role::{ClientAddress, RoleReport, SentinelDemand};
+use causeway_protocol::replica::LinkId;
+use causeway_protocol::roles::{Directory, Fitness, HeldOps, RoleChoice};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{NodeHandle, ServiceState};
-use crate::causality::NodeId;
-use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
-use crate::replica::LinkId;
-use crate::roles::{Directory, Fitness, HeldOps, RoleChoice};
 
 pub(super) struct Roles {
     pub(super) choice: Mutex<RoleChoice>,

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
+use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
+use causeway_storage::Storage;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
@@ -27,9 +30,6 @@ use super::trimming::Trimming;
 use super::versions::PeerVersions;
 use super::wall_now;
 use super::writers::Writers;
-use crate::causality::{MAX_INCARNATIONS, NodeId};
-use crate::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
-use crate::storage::Storage;
 
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
@@ -135,7 +135,7 @@ pub fn start(
         started: wall_now(),
         epoch,
         hurried_beat: u64::MAX.into(),
-        held_protocol: (crate::types::MinProtocol::V1 as u32).into(),
+        held_protocol: (causeway_protocol::types::MinProtocol::V1 as u32).into(),
     };
     Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
 }

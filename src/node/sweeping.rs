@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_protocol::types::MinProtocol;
+use causeway_storage::StorageError;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::NodeHandle;
-use crate::storage::StorageError;
-use crate::types::MinProtocol;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

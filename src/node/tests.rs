@@ -12,11 +12,12 @@ mod messages;
 mod slow_transactions;
 mod state_transfer;
 
+use causeway_protocol::causality::{CausalContext, NodeId, VersionVector};
+use causeway_protocol::replica::*;
+use causeway_storage::{BatchLimit, Storage};
+
 use self::gated::Gated;
 use super::*;
-use crate::causality::{CausalContext, NodeId, VersionVector};
-use crate::replica::*;
-use crate::storage::{BatchLimit, Storage};
 
 fn options(admission: AdmissionLimit) -> NodeOptions {
     NodeOptions {

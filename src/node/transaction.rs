@@ -7,16 +7,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Instant;
 
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::replica::{StagedState, TraceContext, Write, WriteError};
+use causeway_protocol::types::{Key, KeyStates, OpSettings};
+use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
 
 use super::admission::Permit;
 use super::command::Command;
 use super::disk_reserve::{Growth, SpaceDemand};
 use super::handle::{NodeHandle, SubmitError};
-use crate::causality::{Dot, WallMs};
-use crate::replica::{StagedState, TraceContext, Write, WriteError};
-use crate::storage::{CountedKeys, Snapshot, StorageError};
-use crate::types::{Key, KeyStates, OpSettings};
 
 /// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
 pub(super) type Transaction =

@@ -6,9 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::causality::{Hlc, WallMs};
-use crate::replica::View;
-use crate::storage::LogSection;
+use causeway_protocol::causality::{Hlc, WallMs};
+use causeway_protocol::replica::View;
+use causeway_storage::LogSection;
 
 /// Ops that every node has stay for this long, or until this many bytes follow them, so that interrupted watches can
 /// resume.
@@ -101,9 +101,10 @@ impl Trimming {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Incarnation, NodeId, Origin, VersionVector};
+    use causeway_protocol::replica::LinkView;
+
     use super::*;
-    use crate::causality::{Incarnation, NodeId, Origin, VersionVector};
-    use crate::replica::LinkView;
 
     const MIB: u64 = 1 << 20;
     const NOW: WallMs = WallMs(100_000_000);

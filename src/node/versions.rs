@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{LinkView, View, Write};
+use causeway_protocol::types::MinProtocol;
+use causeway_storage::StoredVersions;
+
 use super::NodeHandle;
-use crate::causality::NodeId;
-use crate::replica::{LinkView, View, Write};
-use crate::storage::StoredVersions;
-use crate::types::MinProtocol;
 
 /// The newest protocol of release 0.1.0, which did not store the versions of its peers.
 const FIRST_RELEASE_PROTOCOL: u32 = 2;
@@ -154,8 +155,9 @@ impl PeerVersions {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::replica::Protocol;
+
     use super::*;
-    use crate::replica::Protocol;
 
     /// Returns the address of the peer, `a` or `b`, that a refusal names.
     fn older(began_empty: bool, stored: &[(&str, u32)], heard: [Option<u32>; 2]) -> Option<String> {

@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use causeway_protocol::types::{CollectionType, ElementEntry, Entry, Key, Keyspace, KeyspaceError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::NodeHandle;
-use crate::types::{CollectionType, ElementEntry, Entry, Key, Keyspace, KeyspaceError};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Awaited {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use causeway_protocol::causality::{Dot, NodeId, VersionVector};
+use causeway_protocol::replica::{BEAT_MS, Input, LinkId, LinkView, View};
 use tokio::sync::watch::error::RecvError;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::NodeHandle;
-use crate::causality::{Dot, NodeId, VersionVector};
-use crate::replica::{BEAT_MS, Input, LinkId, LinkView, View};
 
 /// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.

@@ -5,6 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_node::{Growth, KeyReader, OrderedSettings, TransactionWrite};
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::Write;
+use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::{KeyStates, Keyspace};
+
 use super::ServerState;
 use super::call::{Call, ClientSession, Unfinished};
 use super::commands::CommandSpec;
@@ -15,11 +21,6 @@ use super::reply::{Reply, ReplyBuffer};
 use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::turn::{SHORT_STEPS, Turn, TurnPermits};
-use crate::causality::Dot;
-use crate::node::{Growth, KeyReader, OrderedSettings, TransactionWrite};
-use crate::replica::Write;
-use crate::types::key_name::database_of;
-use crate::types::{KeyStates, Keyspace};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 const TIME_SLICE: Duration = Duration::from_millis(10);

@@ -5,6 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use causeway_net::security::auth::{Grant, Scope};
+use causeway_node::KeyReader;
+use causeway_protocol::causality::Dot;
+use causeway_protocol::types::key_name::{DATABASES, stored_key};
+use causeway_protocol::types::{Key, KeyVersion, Keyspace, Span};
+use causeway_util::budget::Lease;
+
 use super::ServerState;
 use super::commands::BlockedPop;
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
@@ -12,12 +19,6 @@ use super::framing::Words;
 use super::numbers::integer;
 use super::reply::Resp;
 use super::turn::Turn;
-use crate::budget::Lease;
-use crate::causality::Dot;
-use crate::node::KeyReader;
-use crate::security::auth::{Grant, Scope};
-use crate::types::key_name::{DATABASES, stored_key};
-use crate::types::{Key, KeyVersion, Keyspace, Span};
 
 /// The state of a connection that commands change. Cheap to clone.
 #[derive(Clone, Default)]

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Instant;
 
+use causeway_net::listen::Endpoints;
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::call::ClientSession;
-use crate::listen::Endpoints;
 
 #[derive(Default)]
 pub(super) struct ClientRegistry {

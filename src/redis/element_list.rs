@@ -3,6 +3,7 @@
 
 use std::hash::BuildHasher;
 
+use causeway_protocol::types::{CollectionType, Element, KeyspaceError, MAX_SORTED_ELEMENTS, Score};
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
@@ -10,7 +11,6 @@ use super::error::Result;
 use super::numbers::integer;
 use super::reply::{Reply, Resp};
 use super::turn::Turn;
-use crate::types::{CollectionType, Element, KeyspaceError, MAX_SORTED_ELEMENTS, Score};
 
 /// What an element counts towards the limit of a reply, besides its name and value.
 pub(super) const ELEMENT_BYTES: usize = 16;

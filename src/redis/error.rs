@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use causeway_node::{OrderRefusal, SubmitError};
+use causeway_protocol::replica::WriteError;
+use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
+use causeway_storage::StorageError;
+
 use super::limits::{FIXED, RESULT_SETTING};
-use crate::node::{OrderRefusal, SubmitError};
-use crate::replica::WriteError;
-use crate::storage::StorageError;
-use crate::types::{Interruption, KeyspaceError, Limit};
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 

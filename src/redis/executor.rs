@@ -7,6 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use causeway_net::security::auth::Scope;
+use causeway_protocol::replica::TraceContext;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 
@@ -21,8 +23,6 @@ use super::pipeline::Step;
 use super::slow_log::SlowLog;
 use super::socket::Socket;
 use super::turn::TurnPermits;
-use crate::replica::TraceContext;
-use crate::security::auth::Scope;
 
 /// What has become of the first steps of a batch.
 #[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]

@@ -66,7 +66,7 @@ impl RawCommand {
         Some(Self { bytes, words })
     }
 
-    /// Returns the command as it is [forwarded](crate::format::forwarding::ForwardedStep).
+    /// Returns the command as it is [forwarded](causeway_protocol::format::forwarding::ForwardedStep).
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use causeway_protocol::types::KeyspaceLimits;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
 use super::error::{CommandError, LimitRefusal};
 use super::scripts::ScriptLimits;
-use crate::types::KeyspaceLimits;
 
 pub(super) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 /// Stands for the setting of a limit that has none.

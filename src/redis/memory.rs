@@ -1,16 +1,16 @@
-//! How commands and replies use their [budgets](crate::budget).
+//! How commands and replies use their [budgets](causeway_util::budget).
 //!
 //! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
 //! use half of a budget; the rest stays for single large commands and replies. Without room, a connection waits.
 
 use std::sync::Arc;
 
+use causeway_util::budget::{Budget, Lease, Waitlist};
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::error::{Need, Result};
 use super::turn::ORDINARY_BYTES;
 use super::{RedisOptions, ServerState};
-use crate::budget::{Budget, Lease, Waitlist};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 

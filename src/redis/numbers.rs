@@ -1,8 +1,9 @@
 //! Numbers as Redis reads and prints them.
 
+use causeway_protocol::types::Decimal;
+pub(super) use causeway_protocol::types::whole_number as integer;
+
 use super::error::{Result, error};
-use crate::types::Decimal;
-pub(super) use crate::types::whole_number as integer;
 
 /// Returns a number as C's `%.17g` prints it.
 pub(super) fn double_text(number: f64) -> String {

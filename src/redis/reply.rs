@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use causeway_protocol::types::{EntryContent, Score, ShownValue, StreamId};
+
 use super::element_list::{ElementList, ElementPart, Grouping};
 use super::error::CommandError;
 use super::numbers::double_text;
-use crate::types::{EntryContent, Score, ShownValue, StreamId};
 
 pub(super) const OK: Reply = Reply::Status("OK");
 

@@ -11,11 +11,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::{ClientAddress, Directory, MessageSink, SentinelDemand};
+use causeway_protocol::types::Message;
 use tokio::time::timeout;
 
 use super::ServerState;
-use crate::node::{ClientAddress, Directory, MessageSink, SentinelDemand};
-use crate::types::Message;
 
 /// How soon a change of the node's own state is noticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
+use causeway_net::security::auth::Grant;
 use parking_lot::Mutex;
 
 use super::ServerState;
 use super::call::ClientSession;
 use super::commands::Access;
 use super::pipeline::{Invocation, Step};
-use crate::security::auth::Grant;
 
 /// These four are the defaults of Redis.
 pub(super) const MAX_ENTRIES: usize = 128;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use causeway_util::budget::{Budget, Lease};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -20,7 +21,6 @@ use super::ServerState;
 use super::clients::ClientEntry;
 use super::memory::{ALLOWANCE_BYTES, compact};
 use super::stats::ServerStats;
-use crate::budget::{Budget, Lease};
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.

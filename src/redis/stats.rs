@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::types::{Keyspace, Lookups};
+
 use super::commands::{COMMANDS, CommandSpec};
-use crate::types::{Keyspace, Lookups};
 
 #[derive(Default)]
 pub(super) struct Total(AtomicU64);

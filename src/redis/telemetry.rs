@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use causeway_observability::requests::{RequestMetrics, SECONDS, is_sampled, span_context, trace_context};
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt;
 use prometheus::core::Collector;
@@ -22,9 +25,6 @@ use super::executor::Outcome;
 use super::limits::{RefusalLog, SETTINGS};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
-use crate::causality::Dot;
-use crate::replica::TraceContext;
-use crate::requests::{RequestMetrics, SECONDS, is_sampled, span_context, trace_context};
 
 #[derive(Debug)]
 pub struct RedisMetrics {

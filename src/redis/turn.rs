@@ -15,13 +15,13 @@ use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_node::{Growth, OrderedSettings};
+use causeway_protocol::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
 use super::error::{CommandError, Need, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
-use crate::node::{Growth, OrderedSettings};
-use crate::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 
 /// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
 pub(super) const SHORT_STEPS: u64 = 1_024;

@@ -6,13 +6,15 @@
 use std::hash::{BuildHasher, RandomState};
 
 use axum::http::StatusCode;
+use causeway_net::security::auth::{
+    self, Challenge, Digest, Keyring, RejectReason, RequestSigner, SharedKeyring, SignedCall,
+};
+use causeway_net::security::guard::{self, HELLO_CALL};
+use causeway_protocol::causality::NodeId;
 use parking_lot::Mutex;
 
 use super::connection::{CallBody, PeerConnection, PeerReply};
 use super::failure::PushFailure;
-use crate::causality::NodeId;
-use crate::security::auth::{self, Challenge, Digest, Keyring, RejectReason, RequestSigner, SharedKeyring, SignedCall};
-use crate::security::guard::{self, HELLO_CALL};
 
 /// Digests of larger bodies are not computed on the threads that serve requests.
 const MAX_DIGESTED_INLINE_BYTES: usize = 256 << 10;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use bytes::Bytes;
+use causeway_net::security::auth;
+use causeway_protocol::format::message;
 use futures_util::stream;
 use reqwest::{Body, Client, Response};
 use tokio::time::{Instant, timeout_at};
 
 use super::COMMANDS_CALL;
 use super::failure::PushFailure;
-use crate::format::message;
-use crate::security::auth;
 
 /// How much of a push the connection gets at a time. Each chunk that it takes is progress.
 const CHUNK_BYTES: usize = 64 << 10;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_net::security::tls::ActiveTls;
 use reqwest::{Client, ClientBuilder};
 use rustls::ClientConfig;
 
 use super::resolver::SystemResolver;
-use crate::security::tls::ActiveTls;
 
 /// What all connections of a node to its peers share. Cheap to clone.
 #[derive(Clone)]

@@ -4,11 +4,10 @@ use std::error::Error;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-
-use crate::format::FormatError;
-use crate::replica::Rejection;
-use crate::security::auth::UnverifiedAnswer;
-use crate::security::tls;
+use causeway_net::security::auth::UnverifiedAnswer;
+use causeway_net::security::tls;
+use causeway_protocol::format::FormatError;
+use causeway_protocol::replica::Rejection;
 
 /// A failed attempt. The peer may still have taken the push, if only its answer was lost.
 #[derive(Debug, thiserror::Error)]

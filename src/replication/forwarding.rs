@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::{Errand, NodeHandle};
+use causeway_protocol::format::forwarding::{Bundle, BundleAnswer};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -13,8 +15,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::failure::PushFailure;
 use super::transport::Transport;
-use crate::format::forwarding::{Bundle, BundleAnswer};
-use crate::node::{Errand, NodeHandle};
 
 /// How many shared bundles are under way at most, and how much later each lets the next one leave.
 const MAX_BUNDLES: usize = 48;

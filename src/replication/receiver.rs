@@ -11,6 +11,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use causeway_net::security::auth::SharedKeyring;
+use causeway_net::security::guard::{self, GuardMetrics, PeerGuard};
+use causeway_node::{NodeHandle, PushError};
+use causeway_protocol::format::state_transfer;
+use causeway_protocol::format::{FormatError, forwarding, message};
+use causeway_protocol::replica::Rejection;
 use futures_util::StreamExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
@@ -19,12 +25,6 @@ use tokio::time::timeout;
 use super::reports::{self, ReportEndpoint};
 use super::versions::VersionRefusals;
 use super::{CALL, COMMANDS_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
-use crate::format::state_transfer;
-use crate::format::{FormatError, forwarding, message};
-use crate::node::{NodeHandle, PushError};
-use crate::replica::Rejection;
-use crate::security::auth::SharedKeyring;
-use crate::security::guard::{self, GuardMetrics, PeerGuard};
 
 /// What a push may have besides its largest op.
 const ENVELOPE_BYTES: usize = 1 << 20;

@@ -9,6 +9,11 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use causeway_node::{NodeHandle, PendingReport};
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::message;
+use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
+use causeway_protocol::replica::Rejection;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -17,11 +22,6 @@ use super::REPORT_CALL;
 use super::calls::PeerCalls;
 use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
-use crate::causality::NodeId;
-use crate::format::message;
-use crate::format::report::{self, NodeReport, ReportRequest};
-use crate::node::{NodeHandle, PendingReport};
-use crate::replica::Rejection;
 
 /// The largest request. Report requests are a name and a few numbers.
 const MAX_REQUEST_BYTES: usize = 4 << 10;

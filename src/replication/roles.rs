@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use causeway_node::NodeHandle;
+use causeway_protocol::format::report::{self, ReportRequest};
+use causeway_protocol::format::{message, role};
+use causeway_protocol::replica::LinkId;
 use tokio::time::sleep;
 
 use super::reports::read_request;
 use super::transport::Transport;
-use crate::format::report::{self, ReportRequest};
-use crate::format::{message, role};
-use crate::node::NodeHandle;
-use crate::replica::LinkId;
 
 const PAUSE: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(1);

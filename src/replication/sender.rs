@@ -8,6 +8,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use causeway_node::{NodeHandle, Observer, PushAttempt, TransferProgress};
+use causeway_protocol::causality::{Dot, NodeId, Origin};
+use causeway_protocol::format::message;
+use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
+use causeway_protocol::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
+use causeway_storage::{BatchLimit, StorageError, StoredOp};
 use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -19,12 +25,6 @@ use super::connection::CallBody;
 use super::failure::PushFailure;
 use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
 use super::transport::Transport;
-use crate::causality::{Dot, NodeId, Origin};
-use crate::format::message;
-use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome};
-use crate::node::{NodeHandle, Observer, PushAttempt, TransferProgress};
-use crate::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
-use crate::storage::{BatchLimit, StorageError, StoredOp};
 
 /// The smallest batch limit, for connections that are too slow for larger batches.
 const MIN_BATCH_BYTES: usize = 4 << 10;

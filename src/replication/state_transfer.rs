@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use causeway_node::{NodeHandle, TransferProgress, wall_now};
+use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
+use causeway_protocol::format::backup::count_keys;
+use causeway_protocol::format::state_transfer::{self, ChunkOutcome, StateHead};
+use causeway_protocol::replica::{Push, View};
+use causeway_protocol::types::Address;
+use causeway_storage::{BatchLimit, LogHold, Snapshot, StorageError};
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Span, info_span};
 
 use super::failure::PushFailure;
-use crate::causality::{NodeId, VersionVector, WallMs};
-use crate::format::backup::count_keys;
-use crate::format::state_transfer::{self, ChunkOutcome, StateHead};
-use crate::node::{NodeHandle, TransferProgress, wall_now};
-use crate::replica::{Push, View};
-use crate::storage::{BatchLimit, LogHold, Snapshot, StorageError};
-use crate::types::Address;
 
 /// A transfer without an order for this long is given up.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);

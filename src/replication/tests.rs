@@ -4,6 +4,11 @@
 
 use std::time::Duration;
 
+use causeway_net::security::auth::{Keyring, Secrets, SharedKeyring};
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::format::message;
+use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome};
+use causeway_protocol::replica::{Protocol, PushAnswer, Rejection, Statement};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -11,11 +16,6 @@ use tokio::time::sleep;
 use super::failure::PushFailure;
 use super::transport::Transport;
 use super::*;
-use crate::causality::{NodeId, VersionVector};
-use crate::format::message;
-use crate::format::state_transfer::{self, ChunkAnswer, ChunkOutcome};
-use crate::replica::{Protocol, PushAnswer, Rejection, Statement};
-use crate::security::auth::{Keyring, Secrets, SharedKeyring};
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 

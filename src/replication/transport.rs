@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use causeway_protocol::format::forwarding::{self, Bundle, BundleAnswer};
+use causeway_protocol::format::role::{self, RoleReport};
+use causeway_protocol::format::state_transfer::{self, ChunkAnswer};
+use causeway_protocol::format::{FormatError, message};
+use causeway_protocol::replica::PushAnswer;
 use parking_lot::Mutex;
 use reqwest::Client;
 use rustls::ClientConfig;
@@ -14,11 +19,6 @@ use super::connection::{CallBody, LastProgress, PeerConnection};
 use super::connector::Connector;
 use super::failure::PushFailure;
 use super::{CALL, COMMANDS_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
-use crate::format::forwarding::{self, Bundle, BundleAnswer};
-use crate::format::role::{self, RoleReport};
-use crate::format::state_transfer::{self, ChunkAnswer};
-use crate::format::{FormatError, message};
-use crate::replica::PushAnswer;
 
 /// How often the peer's network is probed while the peer works on an answer.
 const KEEPALIVE: Duration = Duration::from_secs(1);

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use causeway_protocol::format::FormatError;
 use parking_lot::Mutex;
-
-use crate::format::FormatError;
 
 /// How many kinds are remembered and logged. Strangers must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;

@@ -1,9 +1,10 @@
 //! The ops of one commit. Adding an op encodes it, which can happen while the previous commit waits for the disk.
 
+use causeway_protocol::format;
+use causeway_protocol::replica::{Append, Op};
+use causeway_protocol::types::{Entry, Key, Value};
+
 use super::StoredOp;
-use crate::format;
-use crate::replica::{Append, Op};
-use crate::types::{Entry, Key, Value};
 
 #[derive(Default)]
 pub struct CommitBatch {

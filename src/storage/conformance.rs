@@ -10,16 +10,16 @@ mod trimming;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
+use causeway_protocol::format;
+use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate, Op, OpRange, Recovered};
+use causeway_protocol::types::{Entry, Key, LegacyValue, Number, Siblings, Value};
 use tempfile::TempDir;
 
 use super::{
     BatchLimit, DiskOptions, DiskStorage, KeyChunk, LogSection, LogSize, MergeBase, PeerState, Storage, StoreIdentity,
     StoredOp,
 };
-use crate::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
-use crate::format;
-use crate::replica::{Append, Checkpoint, KeyStates, KeyUpdate, Op, OpRange, Recovered};
-use crate::types::{Entry, Key, LegacyValue, Number, Siblings, Value};
 
 /// A data directory that can be opened again and again, and is removed when this is dropped.
 pub(super) struct OnDisk(pub(super) TempDir, DiskOptions);

@@ -3,8 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
+use causeway_protocol::replica::{InvalidState, Unreadable};
+
 use super::{REDIS_FILE_REMEDY, StoreIdentity};
-use crate::replica::{InvalidState, Unreadable};
 
 /// A failed operation of a store. Nothing changed, except after a failed commit.
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +80,7 @@ impl From<StorageError> for Unreadable {
 
 impl StorageError {
     /// The error for a record whose content is not valid.
-    pub(crate) fn damaged(record: impl ToString, problem: impl ToString) -> Self {
+    pub fn damaged(record: impl ToString, problem: impl ToString) -> Self {
         Self::Damaged { record: record.to_string(), problem: problem.to_string() }
     }
 }

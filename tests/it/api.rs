@@ -14,13 +14,13 @@ mod spans;
 mod values;
 mod watch;
 
+use causeway_http::HttpOptions;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::local::{Node, Setup};
-use causeway::http::HttpOptions;
 
 #[tokio::test]
 async fn a_key_without_a_value_is_a_plain_404() {
@@ -45,7 +45,7 @@ async fn value_is_read_back_byte_for_byte() {
     let answer = reply.json();
     assert_eq!(answer["durable_on"], json!([0]));
     assert_eq!(answer["context"], reply.context());
-    let dot: causeway::causality::Dot = answer["dot"].as_str().unwrap().parse().unwrap();
+    let dot: causeway_protocol::causality::Dot = answer["dot"].as_str().unwrap().parse().unwrap();
     assert_eq!((dot.origin.node.0, dot.counter), (0, 1));
 
     let reply = node.get("/read?key=key1").await;
@@ -208,7 +208,7 @@ async fn status_shows_incarnations_and_ancestry() {
     node.put("key", "once more").await;
     let status = node.get("/status").await.json();
     // The only op of the second start implies the two ops of the first.
-    let first = causeway::format::context::decode(&first).unwrap().wait.entries().next().unwrap();
+    let first = causeway_protocol::format::context::decode(&first).unwrap().wait.entries().next().unwrap();
     let [second] = &status["vector"].as_object().unwrap().keys().collect::<Vec<_>>()[..] else { panic!("{status}") };
     assert_eq!(status["incarnations"], json!({"0": 2}));
     assert_eq!(status["ancestry"], json!({ *second: [first.to_string()] }));

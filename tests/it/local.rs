@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway::causality::{Dot, NodeId, VersionVector};
-use causeway::format;
-use causeway::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
-use causeway::http::{HttpOptions, router};
-use causeway::listen::{ListenOptions, ListenerEnd, serve};
-use causeway::node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
-use causeway::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
-use causeway::storage::{BatchLimit, DiskStorage, Storage, StoreIdentity};
+use causeway_http::{HttpOptions, router};
+use causeway_net::listen::{ListenOptions, ListenerEnd, serve};
+use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway_protocol::causality::{Dot, NodeId, VersionVector};
+use causeway_protocol::format;
+use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
+use causeway_protocol::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
+use causeway_storage::{BatchLimit, DiskStorage, Storage, StoreIdentity};
+pub(crate) use faults::Faulty;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -27,8 +28,6 @@ use tokio::task::JoinHandle;
 use crate::support::api::client;
 use crate::support::document::Document;
 use crate::support::until_opened;
-
-pub(crate) use faults::Faulty;
 
 const CLUSTER: &str = "test";
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034,SC2154
-# The steps of CI. All of them use the build of `cargo test`.
+# The steps of CI. All but `planted` and `simulation` use the build of `cargo test`.
 
 ci_steps=(tools format scripts lint build test processes upgrade planted 'simulation&' containers python)
 
@@ -8,8 +8,6 @@ declare -A tests_of=(
   [compose]='test(/^deploy::compose::/)'
   [console]='test(/^operations::browser::/)'
   [guide]='test(/^repo::readme::/)'
-  [planted]='binary(planted)'
-  [simulation]='binary(model) | package(causeway-checker)'
   [swarm]='test(/^deploy::swarm::/)'
   [upgrade]='test(/^deploy::upgrade::/)'
 )
@@ -41,7 +39,7 @@ step_scripts() {
 }
 
 step_lint() {
-  cargo clippy --all-targets --locked -- -D warnings
+  cargo clippy --workspace --all-targets --test model --test planted --locked -- -D warnings
 }
 
 step_build() {
@@ -82,18 +80,19 @@ upgrade_from() { # upgrade_from VERSION
 }
 
 step_planted() {
-  run_ignored "${tests_of[planted]}"
+  timeout --verbose 1200 cargo test --locked --test planted -- --include-ignored
 }
 
 step_simulation() {
-  run_ignored "(${tests_of[simulation]}) - ($long_tests)"
-  timeout --verbose 1200 "$target/debug/simulate" run 10000
-  timeout --verbose 1200 "$target/debug/simulate" run 5000 --extended
-  timeout --verbose 1200 "$target/debug/simulate" run 1500 --first 5000 --messages
-  timeout --verbose 1200 "$target/debug/simulate" run 15000 --types
-  timeout --verbose 1200 "$target/debug/simulate" run 2000 --hyperloglogs
-  timeout --verbose 1200 "$target/debug/simulate" run 5000 --ordered
-  timeout --verbose 1200 "$target/debug/simulate" run 5000 --streams
+  need_simulator
+  timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip long_
+  simulate run 10000
+  simulate run 5000 --extended
+  simulate run 1500 --first 5000 --messages
+  simulate run 15000 --types
+  simulate run 2000 --hyperloglogs
+  simulate run 5000 --ordered
+  simulate run 5000 --streams
 }
 
 step_containers() {

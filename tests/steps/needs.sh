@@ -63,8 +63,9 @@ need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a p
   PATH=$PATH:$environment/bin
 }
 
-need_nextest() {
-  PATH=$PATH:$(tests/cargo-tool cargo-nextest 0.9.143)
+need_nextest() { # conda-forge's build spares five minutes of compiling
+  ! command -v micromamba >/dev/null || need_conda_package cargo-nextest 0.9.132
+  PATH=$PATH:$(tests/cargo-tool cargo-nextest 0.9.132)
 }
 
 need_haproxy() { # only unpacks Debian's package, which would start a service
@@ -90,6 +91,17 @@ need_static_binary() {
   binary=$target/release/causeway
   CAUSEWAY_TEST_REVISION=$(revision)
   export CAUSEWAY_TEST_BINARY=$binary CAUSEWAY_TEST_REVISION
+}
+
+# The options of cargo for optimized simulations.
+simulation=(--profile simulation --package causeway-simulation)
+
+need_simulator() { # also builds the bounded model
+  cargo test --locked --no-run --quiet "${simulation[@]}" --test model
+}
+
+simulate() { # simulate ARGUMENT...
+  timeout --verbose 3600 "$target/simulation/simulate" "$@"
 }
 
 # need_release VERSION: builds a release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.

@@ -31,20 +31,17 @@ step_images() {
 }
 
 step_docs() {
-  RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --locked --no-deps --document-private-items \
-    --package causeway --package causeway-protocol --package causeway-client
+  RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --locked --no-deps --document-private-items "${released_packages[@]}"
 }
 
 # The Rust client without TLS.
 step_client() {
-  export CARGO_PROFILE_DEV_OPT_LEVEL=0
   cargo clippy --locked --package causeway-client --no-default-features --all-targets -- -D warnings
   cargo test --locked --package causeway-client --no-default-features --lib
 }
 
 step_package() {
-  CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo package --locked --quiet --allow-dirty \
-    --package causeway-client --package causeway-protocol --package causeway
+  cargo package --locked --quiet --allow-dirty "${released_packages[@]}"
 }
 
 # The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `long`, `removals` and `cliffs`
@@ -171,9 +168,9 @@ step_benches() {
   fi
   command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
   need_conda_package kvrocks 2.14
-  cargo build --locked --all-targets
+  cargo build --locked --workspace --all-targets
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
-  cargo test --locked --bench core
+  cargo test --locked --workspace --bench core
 }
 
 step_console() {
@@ -186,7 +183,9 @@ step_console() {
 
 step_long() {
   need_static_binary
-  run_ignored "(($long_tests) - binary_id(causeway::it)) | $long_faults"
+  run_ignored "$long_faults | (test(/(^|::)long_/) - binary_id(causeway::it))"
+  cargo test --locked "${simulation[@]}" --test model -- --ignored long_
+  cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
 
 step_removals() {
@@ -206,14 +205,14 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
 }
 
 step_schedules() {
-  cargo test --no-run --locked --quiet
-  timeout --verbose 3600 "$target/debug/simulate" run 20000 --first 10000
-  timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 5000 --extended
-  timeout --verbose 3600 "$target/debug/simulate" run 10000 --first 15000 --messages
-  timeout --verbose 3600 "$target/debug/simulate" run 500000 --types
-  timeout --verbose 3600 "$target/debug/simulate" run 500000 --hyperloglogs
-  timeout --verbose 3600 "$target/debug/simulate" run 500000 --ordered
-  timeout --verbose 3600 "$target/debug/simulate" run 500000 --streams
+  need_simulator
+  simulate run 20000 --first 10000
+  simulate run 10000 --first 5000 --extended
+  simulate run 10000 --first 15000 --messages
+  simulate run 500000 --types
+  simulate run 500000 --hyperloglogs
+  simulate run 500000 --ordered
+  simulate run 500000 --streams
 }
 
 step_compose() {

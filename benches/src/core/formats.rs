@@ -3,9 +3,9 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use causeway::causality::CausalContext;
-use causeway::format::{context, message, op, siblings};
-use causeway::replica::{Op, Push};
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::{context, message, op, siblings};
+use causeway_protocol::replica::{Op, Push};
 
 use super::replicas::{FILLING_PUSHES, pushes};
 use super::states;

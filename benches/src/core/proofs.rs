@@ -4,12 +4,12 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use causeway::format::{message, op};
-use causeway::replica::{Op, Push};
-use causeway::security::auth::{
+use causeway_net::security::auth::{
     Keyring, RequestSigner, RequestVerifier, Secrets, SharedKeyring, VerifiedRequest, digest,
 };
-use causeway::types::Entry;
+use causeway_protocol::format::{message, op};
+use causeway_protocol::replica::{Op, Push};
+use causeway_protocol::types::Entry;
 
 use super::replicas::{FILLING_PUSHES, pushes};
 

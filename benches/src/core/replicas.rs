@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::hint::black_box;
 
-use causeway::causality::{Dot, NodeId, WallMs};
-use causeway::replica::{
+use causeway_protocol::causality::{Dot, NodeId, WallMs};
+use causeway_protocol::replica::{
     Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replica, ReplicaOptions, RequestId,
     Seed, Statement, Write,
 };
-use causeway::types::{ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
+use causeway_protocol::types::{ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
 /// Writes use these keys in turn.
 const KEYS: u64 = 1000;

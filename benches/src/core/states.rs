@@ -2,9 +2,9 @@
 
 use std::hint::black_box;
 
-use causeway::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector};
-use causeway::replica::StateMerge;
-use causeway::types::{Entry, Sibling, Siblings};
+use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector};
+use causeway_protocol::replica::StateMerge;
+use causeway_protocol::types::{Entry, Sibling, Siblings};
 
 pub(super) fn origin(node: u32) -> Origin {
     Origin::new(NodeId(node), Incarnation(0x9e37_79b9_7f4a_7c15 ^ u64::from(node)))

@@ -11,7 +11,6 @@ use causeway_protocol::format::{
     FormatError, ancestry, backup, base, checkpoint, context, forwarding, frame, identity, message, op, report, role,
     siblings, state_transfer,
 };
-
 pub use hyperloglog::hyperloglog;
 pub use replica::replica;
 

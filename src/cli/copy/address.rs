@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
+use causeway_storage::backup::{REDIS_FILE_REMEDY, has_redis_name};
+use causeway_util::text;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use crate::backup::{REDIS_FILE_REMEDY, has_redis_name};
-use crate::cli::failure::CliError;
-use crate::text;
+use crate::failure::CliError;
 
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 6379;

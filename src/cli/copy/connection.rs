@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use super::address::ServerAddress;
 use super::nested::NestedReply;
-use crate::cli::failure::CliError;
-use crate::cli::output::shown_bytes;
+use crate::failure::CliError;
+use crate::output::shown_bytes;
 
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -1,7 +1,7 @@
 //! The reply of `INFO`.
 
 use super::connection::{Commands, RedisClient};
-use crate::cli::failure::CliError;
+use crate::failure::CliError;
 
 pub(super) struct ServerInfo(String);
 

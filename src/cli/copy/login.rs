@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_net::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities, explain};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -12,10 +13,9 @@ use tokio_rustls::TlsConnector;
 
 use super::address::ServerAddress;
 use super::connection::{RedisClient, failed, has_code};
-use crate::cli::client::{empty_token_file, token};
-use crate::cli::failure::CliError;
-use crate::cli::nodes::{read_authorities, tls_config};
-use crate::security::tls::{CertifiedIdentity, ServerTrust, TrustedAuthorities, explain};
+use crate::client::{empty_token_file, token};
+use crate::failure::CliError;
+use crate::nodes::{read_authorities, tls_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A plain port may take a handshake for an unfinished command, and never answer. After this time, it gets a plain `PING`.

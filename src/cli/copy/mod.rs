@@ -18,6 +18,7 @@ mod warnings;
 
 use std::path::{Path, PathBuf};
 
+use causeway_net::security::tls::CertifiedIdentity;
 use clap::Args;
 
 use self::address::ServerAddress;
@@ -30,7 +31,6 @@ use self::transfer::Transfer;
 use super::failure::CliError;
 use super::nodes::{read_pem, unusable};
 use super::output::counted;
-use crate::security::tls::CertifiedIdentity;
 
 /// The arguments of `causeway copy`.
 #[derive(Clone, Debug, Args)]

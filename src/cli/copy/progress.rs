@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use crate::cli::failure::CliError;
-use crate::cli::output::{self, counted};
+use crate::failure::CliError;
+use crate::output::{self, counted};
 
 const BAR_WIDTH: u64 = 24;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);

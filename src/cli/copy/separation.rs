@@ -17,7 +17,7 @@
 use super::connection::{Commands, RedisClient};
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
-use crate::cli::failure::CliError;
+use crate::failure::CliError;
 
 /// Stands for a peer's id or boot before its first answer.
 const UNKNOWN: &str = "?";

@@ -3,8 +3,8 @@
 use super::connection::{Commands, RedisClient};
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
-use crate::cli::failure::CliError;
-use crate::cli::output::{self, shown};
+use crate::failure::CliError;
+use crate::output::{self, shown};
 
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;

@@ -10,8 +10,8 @@ use super::connection::{Commands, REPLY_BYTES, RedisClient, Reply};
 use super::info::ServerInfo;
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
 use super::progress::Progress;
-use crate::cli::failure::CliError;
-use crate::cli::output::{escaped_bytes, shown_bytes};
+use crate::failure::CliError;
+use crate::output::{escaped_bytes, shown_bytes};
 
 const FIRST_BATCH_KEYS: usize = 16;
 pub(super) const FIRST_PAGE_ELEMENTS: usize = 256;

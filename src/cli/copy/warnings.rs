@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::connection::RedisClient;
 use super::info::{self, ServerInfo};
-use crate::cli::failure::CliError;
-use crate::cli::output;
+use crate::failure::CliError;
+use crate::output;
 
 /// Replicas, monitors and operators send these to any Redis.
 const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug failover lastsave latency module monitor \

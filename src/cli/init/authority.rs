@@ -4,15 +4,15 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use causeway_net::security::secrets::clean_pem;
+use causeway_net::security::tls::TrustedAuthorities;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 
 use super::CA_KEY;
 use super::folder::{CA, HostFolder};
-use crate::cli::failure::CliError;
-use crate::security::secrets::clean_pem;
-use crate::security::tls::TrustedAuthorities;
+use crate::failure::CliError;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_util::text;
 use config::{Config, ConfigError, File, FileFormat, Value};
 use serde::Deserialize;
 
@@ -12,8 +13,7 @@ use super::host::SiteHost;
 use super::ordered::{self, OrderedArgs};
 use super::plan::FilePlan;
 use super::read_text;
-use crate::cli::failure::CliError;
-use crate::text;
+use crate::failure::CliError;
 
 pub(super) const CONFIG: &str = "causeway.toml";
 pub(super) const SECRET: &str = "secret";

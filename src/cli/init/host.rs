@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustls::pki_types::DnsName;
 
-use crate::cli::output;
+use crate::output;
 
 /// A host that a certificate can name. Its text needs no escaping in TOML or in a shell's quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,6 +12,8 @@ mod plan;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_net::security::secrets;
+use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
@@ -23,8 +25,6 @@ use self::ordered::OrderedArgs;
 use self::plan::FilePlan;
 use super::failure::CliError;
 use super::{output, token};
-use crate::security::secrets;
-use crate::text;
 
 // The files beside the hosts' folders.
 const CA_KEY: &str = "ca-key.pem";

@@ -3,7 +3,7 @@
 use clap::Args;
 use config::{Value, ValueKind};
 
-use crate::cli::failure::CliError;
+use crate::failure::CliError;
 
 const DATABASES: u8 = 16;
 /// With fewer members, a majority needs every node.

@@ -5,10 +5,11 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use causeway_net::security::secrets::write_atomically;
+
 use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG};
-use crate::cli::failure::CliError;
-use crate::cli::output;
-use crate::security::secrets::write_atomically;
+use crate::failure::CliError;
+use crate::output;
 
 /// Has a numbered folder for each action that replaced files. No host has such a name.
 const REPLACED: &str = ".replaced";

@@ -4,12 +4,12 @@ mod view;
 
 use causeway_client::RawRequest;
 use clap::Args;
+use view::MembersAnswer;
 
 use super::client::NodeClient;
 use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, counted};
-use view::MembersAnswer;
 
 /// The arguments of `causeway members`.
 #[derive(Clone, Debug, Args)]

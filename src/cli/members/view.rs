@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cli::output::{BAD, Cell, Table, shown};
-use crate::cli::status::age;
+use crate::output::{BAD, Cell, Table, shown};
+use crate::status::age;
 
 /// The parts of the answer that are about members.
 #[derive(Clone, Debug, Deserialize)]

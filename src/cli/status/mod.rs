@@ -5,14 +5,14 @@ mod view;
 
 use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
+use clock::StatusClock;
+use view::StatusAnswer;
+pub(super) use view::age;
 
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD};
-use clock::StatusClock;
-use view::StatusAnswer;
-pub(super) use view::age;
 
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";

@@ -5,10 +5,10 @@ mod ordering;
 use std::fmt;
 use std::time::Duration;
 
+use ordering::StatusOrdered;
 use serde::Deserialize;
 
-use crate::cli::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
-use ordering::StatusOrdered;
+use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
@@ -248,7 +248,7 @@ fn name(node: Option<u32>) -> String {
 }
 
 /// Returns the age of a report.
-pub(in crate::cli) fn age(age_ms: Option<u64>) -> String {
+pub(crate) fn age(age_ms: Option<u64>) -> String {
     match age_ms {
         None => "never".to_owned(),
         Some(..1_000) => "now".to_owned(),

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use causeway_client::RawRequest;
 use clap::Args;
+use compare::{BucketAnswer, Fingerprint, KeyDifference, KeyLocation, Verdict, judge, keys_that_differ};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -20,7 +21,6 @@ use super::failure::CliError;
 use super::nodes::{NodeAddresses, NodeLookup};
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
-use compare::{BucketAnswer, Fingerprint, KeyDifference, KeyLocation, Verdict, judge, keys_that_differ};
 
 /// A node reads all its data for a fingerprint.
 const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(600);

@@ -13,24 +13,24 @@ use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
+use causeway_node::{CatchUp, NodeHandle, wall_now};
+use causeway_protocol::format::backup::{self, BackupHead, BackupWriter};
+use causeway_protocol::format::state_transfer::StateHead;
+use causeway_protocol::replica::View;
+use causeway_protocol::types::Address;
+use causeway_storage::{BatchLimit, Snapshot};
 use futures_util::stream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::{AdminState, SharedAdminState};
-use crate::format::backup::{self, BackupHead, BackupWriter};
-use crate::format::state_transfer::StateHead;
-use crate::http::common::access::KeyAccess;
-use crate::http::common::blocking::blocking;
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::NO_STORE;
-use crate::http::common::{query, sse};
-use crate::node::{CatchUp, NodeHandle, wall_now};
-use crate::replica::View;
-use crate::storage::{BatchLimit, Snapshot};
-use crate::types::Address;
+use crate::common::access::KeyAccess;
+use crate::common::blocking::blocking;
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::view::NO_STORE;
+use crate::common::{query, sse};
 
 /// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
 pub(super) const MAX_BACKUPS: usize = 2;

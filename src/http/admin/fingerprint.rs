@@ -9,21 +9,21 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::context;
+use causeway_protocol::types::{Name, NameRange, Siblings};
+use causeway_storage::Snapshot;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128};
 
 use super::{AdminState, SharedAdminState};
-use crate::causality::CausalContext;
-use crate::format::context;
-use crate::http::common::blocking::blocking;
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, ValueBudget, vector};
-use crate::http::common::{params, query};
-use crate::storage::Snapshot;
-use crate::types::{Name, NameRange, Siblings};
+use crate::common::blocking::blocking;
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::view::{self, ValueBudget, vector};
+use crate::common::{params, query};
 
 /// Concurrent requests. Each reads the whole store.
 pub(super) const MAX_WALKS: usize = 2;
@@ -245,9 +245,10 @@ fn text(fingerprint: u128) -> String {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
+    use causeway_protocol::types::{CollectionType, Score, Sibling, Value};
+
     use super::*;
-    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
-    use crate::types::{CollectionType, Score, Sibling, Value};
 
     fn siblings(values: &[(u32, u64, &str)]) -> Siblings {
         let sibling = |(node, arrival, value): &(u32, u64, &str)| {

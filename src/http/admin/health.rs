@@ -3,13 +3,13 @@
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
+use causeway_node::{Draining, ServiceState};
+use causeway_protocol::causality::MAX_INCARNATIONS;
 
 use super::SharedAdminState;
-use crate::causality::MAX_INCARNATIONS;
-use crate::http::common::problem::{Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::NO_STORE;
-use crate::node::{Draining, ServiceState};
+use crate::common::problem::{Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::view::NO_STORE;
 
 /// The answer to a health check when all is well.
 type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);

@@ -7,11 +7,11 @@ use axum::response::{IntoResponse, Response};
 use prometheus::TextEncoder;
 
 use super::SharedAdminState;
-use crate::http::common::blocking::blocking;
-use crate::http::common::problem::{Kind, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::NO_STORE;
+use crate::common::blocking::blocking;
+use crate::common::problem::{Kind, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::view::NO_STORE;
 
 const PROMETHEUS_TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 

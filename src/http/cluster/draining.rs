@@ -3,15 +3,15 @@
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
+use causeway_node::{DrainProgress, NodeHandle, PeerBehind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
-use crate::http::common::problem::Problem;
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, time};
-use crate::http::common::{body, json, query};
-use crate::node::{DrainProgress, NodeHandle, PeerBehind};
+use crate::common::problem::Problem;
+use crate::common::refusals::refusals;
+use crate::common::view::{self, time};
+use crate::common::{body, json, query};
 
 /// Whether this node is being drained, and the progress.
 #[derive(Serialize, ToSchema)]

@@ -2,16 +2,16 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_node::STEP_MS;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use super::overview::LatencyView;
-use crate::http::common::problem::Problem;
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, time};
-use crate::node::STEP_MS;
+use crate::common::problem::Problem;
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::view::{self, time};
 
 /// The latencies of writes to each peer, in steps of time.
 #[derive(Serialize, ToSchema)]

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
+use causeway_node::{Inspector, NodeHandle};
 use tokio::sync::Semaphore;
 
 use super::common::answers::AnswerMemory;
 use super::common::options::HttpOptions;
 use super::common::routes;
-use crate::node::{Inspector, NodeHandle};
 
 struct ClusterState {
     node: NodeHandle,

@@ -1,11 +1,11 @@
 //! What `GET /status` and `GET /cluster` show about ordered databases.
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::causality::WallMs;
-use crate::format::report::{NodeReport, TwoPrimariesReport};
-use crate::http::common::view::time;
+use crate::common::view::time;
 
 /// The ordered databases of a node. Their Redis writes run at the primary.
 #[derive(Serialize, PartialEq, ToSchema)]

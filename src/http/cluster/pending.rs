@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_protocol::causality::{Dot, NodeId};
+use causeway_protocol::format;
+use causeway_protocol::replica::OpRange;
+use causeway_protocol::types::Key;
+use causeway_storage::BatchLimit;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{ClusterState, SharedClusterState};
-use crate::causality::{Dot, NodeId};
-use crate::format;
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::query::{bad_value, missing};
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, time};
-use crate::http::common::{params, query};
-use crate::replica::OpRange;
-use crate::storage::BatchLimit;
-use crate::types::Key;
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::query::{bad_value, missing};
+use crate::common::refusals::refusals;
+use crate::common::view::{self, time};
+use crate::common::{params, query};
 
 /// Only the first ops, up to this limit, are read.
 const LOOKED_AT: BatchLimit = BatchLimit { ops: 10_000, bytes: 8 << 20 };

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_node::NodeHandle;
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
+use causeway_protocol::replica::{LinkId, Protocol, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use super::draining::DrainView;
 use super::ordering::OrderedDatabasesView;
-use crate::causality::{Dot, WallMs};
-use crate::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
-use crate::http::common::blocking::blocking;
-use crate::http::common::problem::{self, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, time, vector};
-use crate::node::NodeHandle;
-use crate::replica::{LinkId, Protocol, View};
+use crate::common::blocking::blocking;
+use crate::common::problem::{self, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::view::{self, time, vector};
 
 /// How many incarnations of each node `ancestry` shows.
 const SHOWN_INCARNATIONS: usize = 256;

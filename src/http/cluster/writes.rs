@@ -4,23 +4,23 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
+use causeway_node::{PeerReport, wall_now};
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::format::report::{NodeReport, WriteReceipt};
+use causeway_protocol::format::{self, MAX_COUNTER};
+use causeway_protocol::replica::{LinkView, Op, OpRange, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::overview::PATIENCE;
 use super::status::names;
 use super::{ClusterState, SharedClusterState};
-use crate::causality::{Dot, WallMs};
-use crate::format::report::{NodeReport, WriteReceipt};
-use crate::format::{self, MAX_COUNTER};
-use crate::http::common::blocking::blocking;
-use crate::http::common::params::DotInPath;
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::{self, time, trace_id};
-use crate::node::{PeerReport, wall_now};
-use crate::replica::{LinkView, Op, OpRange, View};
+use crate::common::blocking::blocking;
+use crate::common::params::DotInPath;
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::view::{self, time, trace_id};
 
 /// The answer names at most this many keys.
 const MAX_KEYS: usize = 100;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Extensions, HeaderMap};
+use causeway_net::security::auth::{ClientAccess, Grant, ends_with_hash};
 
 use super::metrics::HttpMetrics;
 use super::problem::{Kind, Problem, shown};
 use super::routes::{self, RequiredScope};
-use crate::security::auth::{ClientAccess, Grant, ends_with_hash};
 
 /// The keys that the client of a request may read or write.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ use std::task::{self, Poll};
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use causeway_net::security::auth::ClientAccess;
 use futures_util::future::Either;
 use tower::layer::layer_fn;
 use tower::{Layer, Service};
@@ -13,7 +14,6 @@ use tower::{Layer, Service};
 use super::access;
 use super::hosts::AllowedHosts;
 use super::metrics::HttpMetrics;
-use crate::security::auth::ClientAccess;
 
 pub(crate) fn layer<S>(
     hosts: AllowedHosts,

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::Response;
+use causeway_util::budget::{Budget, Lease};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::blocking::blocking;
 use super::metrics::HttpMetrics;
 use super::problem::{Kind, Problem};
-use crate::budget::{Budget, Lease};
 
 /// Answers up to this size don't count.
 const SHORT_BYTES: usize = 64 << 10;

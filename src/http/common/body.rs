@@ -6,14 +6,14 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONTENT_LENGTH, HeaderMap};
+use causeway_util::budget::Lease;
+use causeway_util::text;
 use futures_util::StreamExt;
 use tokio::time::{Instant, timeout};
 
 use super::headers;
 use super::options::{HttpLimits, HttpOptions};
 use super::problem::{Kind, Problem, shown};
-use crate::budget::Lease;
-use crate::text;
 
 /// Memory that a parsed key, or key and value, takes besides its bytes.
 const PART_BYTES: usize = 96;

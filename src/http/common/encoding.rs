@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
 use base64::{DecodeError, Engine};
+use causeway_protocol::types::ShownValue;
 
 use super::problem::Problem;
 use super::query::bad_value;
-use crate::types::ShownValue;
 
 /// How a client wants values in a JSON answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

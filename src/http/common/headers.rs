@@ -7,10 +7,10 @@ use axum::http::header::{
     TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use causeway_protocol::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::problem::{Kind, Problem};
-use crate::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 
 pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causeway-siblings");

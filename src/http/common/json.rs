@@ -10,13 +10,13 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::fmt;
 
+use causeway_protocol::types::Key;
+use causeway_protocol::types::key_name::counted_bytes;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 pub(crate) use self::changes::changes;
 use super::options::HttpLimits;
 use super::problem::{Kind, Problem, key_too_long, shown};
-use crate::types::Key;
-use crate::types::key_name::counted_bytes;
 
 /// Why the JSON of a request can be refused.
 pub(crate) const REFUSALS: &[Kind] = &[

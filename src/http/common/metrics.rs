@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
+use causeway_observability::requests::{RequestMetrics, SECONDS};
 use pin_project_lite::pin_project;
 use prometheus::{Histogram, HistogramVec, Registry, register_histogram_vec_with_registry};
 use tower::layer::layer_fn;
@@ -19,7 +20,6 @@ use tower::{Layer, Service};
 
 use super::problem::Kind;
 use super::routes::{PATHS, route};
-use crate::requests::{RequestMetrics, SECONDS};
 
 /// Any other method or path is counted under this name.
 const OTHER: &str = "other";

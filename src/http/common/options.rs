@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_net::security::auth::ClientAccess;
+use causeway_util::budget::Budget;
 use opentelemetry_sdk::trace::Sampler;
 use tokio::sync::watch;
 
 use super::hosts::AllowedHosts;
 use super::metrics::HttpMetrics;
 use super::view::Resolve;
-use crate::budget::Budget;
-use crate::security::auth::ClientAccess;
 
 /// Limits of requests and answers.
 #[derive(Clone, Debug)]

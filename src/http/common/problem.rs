@@ -8,17 +8,16 @@ mod kind;
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONNECTION, HeaderName, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
+use causeway_node::{DiskReserveReached, Draining, NotReached, SubmitError};
+use causeway_protocol::replica::WriteError;
+use causeway_protocol::types::Unreadable;
+use causeway_protocol::types::key_name::counted_bytes;
+use causeway_storage::StorageError;
+pub(crate) use kind::Kind;
 use problem_details::ProblemDetails;
 use serde_json::{Map, Value};
 
-pub(crate) use kind::Kind;
-
 use super::spans;
-use crate::node::{DiskReserveReached, Draining, NotReached, SubmitError};
-use crate::replica::WriteError;
-use crate::storage::StorageError;
-use crate::types::Unreadable;
-use crate::types::key_name::counted_bytes;
 
 impl Kind {
     /// Returns the setting on which such a refusal depends, if it is always the same.

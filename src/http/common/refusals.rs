@@ -22,9 +22,9 @@ macro_rules! refusals {
         pub(crate) struct $name;
 
         impl utoipa::IntoResponses for $name {
-            fn responses() -> $crate::http::common::refusals::AnswersByStatus {
-                let more: &[(&str, $crate::http::common::problem::Kind)] = &[$(($header, $kind))?];
-                $crate::http::common::refusals::answers(&[$($kinds),+], more)
+            fn responses() -> $crate::common::refusals::AnswersByStatus {
+                let more: &[(&str, $crate::common::problem::Kind)] = &[$(($header, $kind))?];
+                $crate::common::refusals::answers(&[$($kinds),+], more)
             }
         }
     };

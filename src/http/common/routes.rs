@@ -1,8 +1,7 @@
 //! The paths of all routes, and what each requires of a token.
 
 use axum::http::Method;
-
-use crate::security::auth::Scope;
+use causeway_net::security::auth::Scope;
 
 pub(crate) const READ: &str = "/read";
 pub(crate) const SET: &str = "/set";

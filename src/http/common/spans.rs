@@ -7,6 +7,9 @@ use std::task::{self, Poll};
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method};
 use axum::response::{IntoResponse, Response};
+use causeway_observability::requests::{is_sampled, trace_context};
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::TraceContext;
 use futures_util::future::{BoxFuture, Either, MapOk};
 use futures_util::{FutureExt as _, TryFuture, TryFutureExt as _};
 use opentelemetry::Context;
@@ -21,9 +24,6 @@ use tracing::{Instrument, Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::routes::{self, PATHS};
-use crate::causality::Dot;
-use crate::replica::TraceContext;
-use crate::requests::{is_sampled, trace_context};
 
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use causeway_protocol::types::{MAX_TTL_MS, Ttl};
+
 use super::problem::Problem;
 use super::query;
-use crate::types::{MAX_TTL_MS, Ttl};
 
 pub(crate) const MAX_SECONDS: u64 = MAX_TTL_MS / 1_000;
 

@@ -3,13 +3,14 @@
 
 use std::borrow::Cow;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::{Collection, CollectionType, ShownValue, Siblings};
+use causeway_storage::Snapshot;
+
 use super::encoding::{EncodedValue, Encoding};
 use super::problem::{Kind, Problem};
 use super::routes;
 use super::view::{KeySiblings, Resolve, ValueBudget};
-use crate::causality::WallMs;
-use crate::storage::Snapshot;
-use crate::types::{Collection, CollectionType, ShownValue, Siblings};
 
 /// Reads the values of one answer, within its limit of bytes. With a collection it may read for long, so it then belongs
 /// on a blocking thread.

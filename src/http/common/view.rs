@@ -8,6 +8,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
+use causeway_node::NodeHandle;
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::replica::{Op, TraceContext};
+use causeway_protocol::types::{CollectionType, ShownValue, Sibling, Siblings};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -16,10 +20,6 @@ use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, CAUSEWAY_EXPIRES, con
 use super::problem::Problem;
 use super::query::bad_value;
 use super::values::collection_type;
-use crate::causality::{Dot, WallMs};
-use crate::node::NodeHandle;
-use crate::replica::{Op, TraceContext};
-use crate::types::{CollectionType, ShownValue, Sibling, Siblings};
 
 /// Which of several siblings a read shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ToSchema)]

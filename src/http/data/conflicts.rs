@@ -7,14 +7,14 @@ use utoipa::ToSchema;
 
 use super::paging::KeyRange;
 use super::{DataState, SharedDataState, session};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::encoding::Encoding;
-use crate::http::common::params::{Base64Values, PageOfKeys, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve};
+use crate::common::access::KeyAccess;
+use crate::common::encoding::Encoding;
+use crate::common::params::{Base64Values, PageOfKeys, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::values::ValueReader;
+use crate::common::view::{self, CatchingUp, KeySiblings, Resolve};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::http::HeaderValue;
+use causeway_protocol::causality::{CausalContext, VersionVector};
+use causeway_protocol::format::context;
 
-use crate::causality::{CausalContext, VersionVector};
-use crate::format::context;
-use crate::http::common::headers::context_value;
+use crate::common::headers::context_value;
 
 /// A context, as text and as a header.
 pub(super) struct StateContext {

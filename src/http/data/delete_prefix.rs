@@ -2,22 +2,22 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_protocol::causality::{CausalContext, Dot};
+use causeway_protocol::format::context;
+use causeway_protocol::replica::Replaces;
+use causeway_protocol::types::{Change, Key};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::write::{self, WriteRequest};
 use super::{DataState, SharedDataState, session};
-use crate::causality::{CausalContext, Dot};
-use crate::format::context;
-use crate::http::common::access::KeyAccess;
-use crate::http::common::params::{Acks, ReplacesParam, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, ValueBudget};
-use crate::http::common::{body, query};
-use crate::replica::Replaces;
-use crate::types::{Change, Key};
+use crate::common::access::KeyAccess;
+use crate::common::params::{Acks, ReplacesParam, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::values::ValueReader;
+use crate::common::view::{self, ValueBudget};
+use crate::common::{body, query};
 
 /// The outcome of one request to delete a prefix.
 #[derive(Serialize, ToSchema)]

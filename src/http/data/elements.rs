@@ -6,20 +6,20 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use causeway_protocol::types::{CollectionType, Element, EntryContent, Name, NameRange, ShownValue, StreamId};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::session::{self, RequestSession};
 use super::{DataState, SharedDataState, paging};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::encoding::Encoding;
-use crate::http::common::params::{PageOfElements, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, CatchingUp, Resolve, ValueBudget};
-use crate::types::{CollectionType, Element, EntryContent, Name, NameRange, ShownValue, StreamId};
+use crate::common::access::KeyAccess;
+use crate::common::encoding::Encoding;
+use crate::common::params::{PageOfElements, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::values::ValueReader;
+use crate::common::view::{self, CatchingUp, Resolve, ValueBudget};
 
 /// A page of the elements of a collection.
 #[derive(Default, Serialize, ToSchema)]

@@ -5,21 +5,21 @@ use std::borrow::Cow;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
+use causeway_protocol::types::key_name::counted_bytes;
+use causeway_protocol::types::{Change, ExpiryChange, Key, Value};
 
 use super::read::{self, ReadQuery};
 use super::session::{self, RequestSession};
 use super::write::{self, WriteRequest};
 use super::{DataState, SharedDataState};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::params::{
+use crate::common::access::KeyAccess;
+use crate::common::params::{
     Acks, Base64Values, IdempotencyKey, IfNoneMatch, KeyInPath, ReplacesParam, SessionHeaders, TtlParam,
 };
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::view::Resolve;
-use crate::http::common::{body, query, routes, ttl};
-use crate::types::key_name::counted_bytes;
-use crate::types::{Change, ExpiryChange, Key, Value};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::view::Resolve;
+use crate::common::{body, query, routes, ttl};
 
 refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CollectionTooLarge]);
 

@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_protocol::types::{CollectionType, ShownValue, Sibling};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::paging::KeyRange;
 use super::{DataState, SharedDataState, session};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::encoding::{EncodedValue, Encoding};
-use crate::http::common::params::{ListedValues, PageOfKeys, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::query;
-use crate::http::common::refusals::refusals;
-use crate::http::common::values::{ValueReader, collection_type};
-use crate::http::common::view::{self, Resolve};
-use crate::types::{CollectionType, ShownValue, Sibling};
+use crate::common::access::KeyAccess;
+use crate::common::encoding::{EncodedValue, Encoding};
+use crate::common::params::{ListedValues, PageOfKeys, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::query;
+use crate::common::refusals::refusals;
+use crate::common::values::{ValueReader, collection_type};
+use crate::common::view::{self, Resolve};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]

@@ -20,15 +20,15 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, patch};
+use causeway_node::NodeHandle;
+use contexts::StateContexts;
+use sibling_json::SiblingJson;
 use tokio::sync::Semaphore;
+use watch::{ProcessId, WatchedLog};
 
 use super::common::answers::AnswerMemory;
 use super::common::options::HttpOptions;
 use super::common::routes;
-use crate::node::NodeHandle;
-use contexts::StateContexts;
-use sibling_json::SiblingJson;
-use watch::{ProcessId, WatchedLog};
 
 struct DataState {
     node: NodeHandle,

@@ -6,9 +6,9 @@ use axum::http::HeaderMap;
 
 use super::DataState;
 use super::session::RequestSession;
-use crate::http::common::access::KeyAccess;
-use crate::http::common::problem::Problem;
-use crate::http::common::query::bad_value;
+use crate::common::access::KeyAccess;
+use crate::common::problem::Problem;
+use crate::common::query::bad_value;
 
 /// The keys that a client asks for.
 pub(super) struct KeyRange {

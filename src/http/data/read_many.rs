@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_protocol::types::Key;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedDataState;
 use super::read::ReadQuery;
 use super::session::{self, RequestSession};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::encoding::EncodedValue;
-use crate::http::common::params::{Base64Values, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::values::ValueReader;
-use crate::http::common::view::{self, CatchingUp, KeySiblings, Resolve};
-use crate::http::common::{body, json, query};
-use crate::types::Key;
+use crate::common::access::KeyAccess;
+use crate::common::encoding::EncodedValue;
+use crate::common::params::{Base64Values, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::values::ValueReader;
+use crate::common::view::{self, CatchingUp, KeySiblings, Resolve};
+use crate::common::{body, json, query};
 
 /// One value for each key; with `resolve=all`, all siblings.
 // One type for both forms: generated clients can't distinguish two that differ only in what is required.

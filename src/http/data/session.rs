@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use axum::http::header::ToStrError;
 use axum::http::{HeaderMap, HeaderName};
+use causeway_node::NodeHandle;
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::context;
 use tokio::time::Instant;
 
-use crate::causality::CausalContext;
-use crate::format::context;
-use crate::http::common::headers::CAUSAL_CONTEXT;
-use crate::http::common::options::HttpOptions;
-use crate::http::common::problem::{Kind, Problem};
-use crate::node::NodeHandle;
+use crate::common::headers::CAUSAL_CONTEXT;
+use crate::common::options::HttpOptions;
+use crate::common::problem::{Kind, Problem};
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 

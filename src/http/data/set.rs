@@ -5,11 +5,11 @@ use axum::response::Response;
 
 use super::write::{self, WriteAnswer, WriteRequest};
 use super::{SharedDataState, session};
-use crate::http::common::access::KeyAccess;
-use crate::http::common::params::{Acks, IdempotencyKey, ReplacesParam, SessionHeaders};
-use crate::http::common::problem::{self, Kind, Problem};
-use crate::http::common::refusals::refusals;
-use crate::http::common::{body, json, query};
+use crate::common::access::KeyAccess;
+use crate::common::params::{Acks, IdempotencyKey, ReplacesParam, SessionHeaders};
+use crate::common::problem::{self, Kind, Problem};
+use crate::common::refusals::refusals;
+use crate::common::{body, json, query};
 
 refusals!(
     Refusals: query::REFUSALS, session::REFUSALS, body::REFUSALS, json::REFUSALS, problem::OF_WRITE, write::REFUSALS,

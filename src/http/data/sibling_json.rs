@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use axum::body::Bytes;
+use causeway_protocol::types::{Key, ShownValue, Siblings, Value};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::read::ReadQuery;
-use crate::http::common::encoding::EncodedValue;
-use crate::http::common::problem::Problem;
-use crate::http::common::values::has_collection;
-use crate::http::common::view::KeySiblings;
-use crate::types::{Key, ShownValue, Siblings, Value};
+use crate::common::encoding::EncodedValue;
+use crate::common::problem::Problem;
+use crate::common::values::has_collection;
+use crate::common::view::KeySiblings;
 
 const MIN_SIBLINGS: usize = 8;
 const CACHE_BYTES: u64 = 4 << 20;
@@ -87,11 +87,12 @@ impl SiblingJson {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
+    use causeway_protocol::types::Sibling;
+
     use super::*;
-    use crate::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
-    use crate::http::common::encoding::Encoding;
-    use crate::http::common::view::Resolve;
-    use crate::types::Sibling;
+    use crate::common::encoding::Encoding;
+    use crate::common::view::Resolve;
 
     #[test]
     fn a_cached_answer_equals_a_new_one() {

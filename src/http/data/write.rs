@@ -7,19 +7,19 @@ use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
+use causeway_protocol::causality::{CausalContext, Dot};
+use causeway_protocol::format::context;
+use causeway_protocol::replica::{AcceptedWrite, IdempotentRequest, Replaces, TraceContext, Write, WriteResults};
+use causeway_protocol::types::{Change, Key};
+use causeway_util::budget::Lease;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::DataState;
 use super::session::RequestSession;
-use crate::budget::Lease;
-use crate::causality::{CausalContext, Dot};
-use crate::format::context;
-use crate::http::common::body;
-use crate::http::common::problem::{Kind, Problem};
-use crate::http::common::{headers, query, spans, view};
-use crate::replica::{AcceptedWrite, IdempotentRequest, Replaces, TraceContext, Write, WriteResults};
-use crate::types::{Change, Key};
+use crate::common::body;
+use crate::common::problem::{Kind, Problem};
+use crate::common::{headers, query, spans, view};
 
 /// Why the headers and parameters of a write can be refused.
 pub(super) const REFUSALS: &[Kind] = &[

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::http::common::options::HttpLimits;
-use crate::http::common::ttl;
+use crate::common::options::HttpLimits;
+use crate::common::ttl;
 
 /// Returns these schemas by name.
 pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value> {

@@ -26,14 +26,14 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use self::generators::TextFirst;
-use crate::http::admin::{backup, fingerprint, health, scrape};
-use crate::http::cluster::{draining, latency, overview, pending, status, writes};
-use crate::http::common::options::HttpOptions;
-use crate::http::common::params::IfNoneMatch;
-use crate::http::common::problem::Problem;
-use crate::http::common::view::NO_STORE;
-use crate::http::common::{headers, query, refusals, routes};
-use crate::http::data::{conflicts, delete_prefix, elements, key, keys, read, read_many, set, watch};
+use crate::admin::{backup, fingerprint, health, scrape};
+use crate::cluster::{draining, latency, overview, pending, status, writes};
+use crate::common::options::HttpOptions;
+use crate::common::params::IfNoneMatch;
+use crate::common::problem::Problem;
+use crate::common::view::NO_STORE;
+use crate::common::{headers, query, refusals, routes};
+use crate::data::{conflicts, delete_prefix, elements, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \

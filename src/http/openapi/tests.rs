@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::http::common::problem::Kind;
-use crate::http::common::routes::{PATHS, RequiredScope, needs};
+use crate::common::problem::Kind;
+use crate::common::routes::{PATHS, RequiredScope, needs};
 
 fn document() -> Value {
     let document = Document::new(&HttpOptions::default(), 3);

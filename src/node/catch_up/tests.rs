@@ -1,7 +1,8 @@
+use causeway_protocol::causality::{Incarnation, Origin, VersionVector, WallMs};
+use causeway_protocol::replica::Protocol;
+
 use super::CatchUp::{CutOff, Done, Stalled, UnderWay};
 use super::*;
-use crate::causality::{Incarnation, Origin, VersionVector, WallMs};
-use crate::replica::Protocol;
 
 /// Node 0, whose links lead to the nodes 1 and 2. All ops are of one origin.
 struct TrackedNode {

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{KeyUpdate, Op};
+use causeway_protocol::types::{Entry, KeyEvent, KeyStates, KeyTransition, Siblings, Unreadable};
+
 use super::schedule::ExpirySchedule;
-use crate::causality::WallMs;
-use crate::replica::{KeyUpdate, Op};
-use crate::types::{Entry, KeyEvent, KeyStates, KeyTransition, Siblings, Unreadable};
 
 pub(super) struct CommitEvents<'a> {
     pub(super) before: &'a dyn KeyStates,

@@ -12,6 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::replica::{Append, Checkpoint, MonoMs, View};
+use causeway_protocol::types::key_name::{database_of, name_of};
+use causeway_protocol::types::{EventFlags, Key, KeyEvent, Message, Siblings, Unreadable};
+use causeway_storage::{CommitBatch, Snapshot, Storage, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -21,11 +26,6 @@ use self::commit::CommitEvents;
 use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
 use super::NodeHandle;
 use super::messages::SinkSlot;
-use crate::causality::{Dot, WallMs};
-use crate::replica::{Append, Checkpoint, MonoMs, View};
-use crate::storage::{CommitBatch, Snapshot, Storage, StorageError};
-use crate::types::key_name::{database_of, name_of};
-use crate::types::{EventFlags, Key, KeyEvent, Message, Siblings, Unreadable};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.

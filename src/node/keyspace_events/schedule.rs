@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::causality::WallMs;
-use crate::types::Key;
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::Key;
 
 pub(super) const MAX_BYTES: usize = 8 << 20;
 /// The memory of an entry, besides the bytes of its key.

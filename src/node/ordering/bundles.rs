@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::forwarding::{BatchOutcome, Bundle, BundleAnswer, ForwardedBatch};
+use causeway_protocol::roles::{HeldOps, ReplyVerdict, Route, WriteTicket};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::causality::VersionVector;
-use crate::format::forwarding::{BatchOutcome, Bundle, BundleAnswer, ForwardedBatch};
-use crate::node::NodeHandle;
-use crate::roles::{HeldOps, ReplyVerdict, Route, WriteTicket};
+use crate::NodeHandle;
 
 /// How long a node waits for the ops of a bundle's sender. Then it declines, and the sender tries again.
 const VECTOR_PATIENCE: Duration = Duration::from_secs(1);

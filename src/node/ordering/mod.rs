@@ -1,4 +1,4 @@
-//! The writes of ordered databases. [`crate::roles`] decides where they run and when they are answered; this module waits.
+//! The writes of ordered databases. [`causeway_protocol::roles`] decides where they run and when they are answered; this module waits.
 //!
 //! The Redis port [opens](NodeHandle::open_ordered_write) a write and passes it a batch. At the primary, the [`BatchRunner`]
 //! runs the batch. At another node, it becomes an [`Errand`]; `replication` takes errands to the peer in [`bundles`].
@@ -12,20 +12,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+pub use bundles::Errand;
+use bundles::{ErrandKind, QueuedBatch};
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
+use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::replica::{LinkId, LinkView, View};
+use causeway_protocol::roles::{ReplyVerdict, Route, Standing, WriteTicket};
+use causeway_protocol::types::MinProtocol;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{NodeHandle, StalledJoin, SubmitError};
-use crate::causality::VersionVector;
-use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
-use crate::format::role::OrderedSettings;
-use crate::replica::{LinkId, LinkView, View};
-use crate::roles::{ReplyVerdict, Route, Standing, WriteTicket};
-use crate::types::MinProtocol;
-pub use bundles::Errand;
-use bundles::{ErrandKind, QueuedBatch};
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -4,19 +4,18 @@
 mod progress;
 mod receiver;
 
-use tokio::sync::oneshot;
-
+use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, TransferChunk};
+use causeway_protocol::replica::{Input, LinkId, PushAnswer, Rejection};
+use causeway_storage::StorageError;
 pub(super) use progress::Transfers;
 pub use progress::{TransferProgress, TransferTotals};
 pub(super) use receiver::TransferReceiver;
+use receiver::{ChunkSpace, ReceiveStep};
+use tokio::sync::oneshot;
 
 use super::command::Command;
 use super::disk_reserve::Spender;
 use super::handle::{NodeHandle, PushError};
-use crate::format::state_transfer::{ChunkAnswer, ChunkOutcome, TransferChunk};
-use crate::replica::{Input, LinkId, PushAnswer, Rejection};
-use crate::storage::StorageError;
-use receiver::{ChunkSpace, ReceiveStep};
 
 impl NodeHandle {
     /// Passes on a peer's answer to a chunk of this node's state.

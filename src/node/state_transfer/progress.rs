@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use causeway_protocol::causality::{NodeId, WallMs};
 use parking_lot::Mutex;
-
-use crate::causality::{NodeId, WallMs};
 
 /// The progress of one state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

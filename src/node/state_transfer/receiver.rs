@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::format::backup::count_keys;
+use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
+use causeway_protocol::replica::View;
+use causeway_protocol::types::Address;
+use causeway_storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
-use crate::causality::{NodeId, VersionVector};
-use crate::format::backup::count_keys;
-use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
-use crate::node::wall_now;
-use crate::replica::View;
-use crate::storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
-use crate::types::Address;
+use crate::wall_now;
 
 /// How long a silent sender keeps others from taking over.
 const SILENT: Duration = Duration::from_secs(10);

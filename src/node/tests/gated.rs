@@ -3,15 +3,14 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use tempfile::TempDir;
-
-use crate::causality::{NodeId, VersionVector};
-use crate::replica::{Checkpoint, KeyStates, Recovered, Unreadable};
-use crate::storage::{
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::replica::{Checkpoint, KeyStates, Recovered, Unreadable};
+use causeway_protocol::types::{ElementRecords, Name, NameRange, Siblings};
+use causeway_storage::{
     CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, PeerState, Snapshot, StateBuilder, Storage,
     StorageError, StoreIdentity,
 };
-use crate::types::{ElementRecords, Name, NameRange, Siblings};
+use tempfile::TempDir;
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
 pub(super) struct Gated {

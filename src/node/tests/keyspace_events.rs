@@ -2,14 +2,14 @@
 
 use std::sync::atomic::AtomicBool;
 
+use causeway_protocol::causality::{Hlc, WallMs};
+use causeway_protocol::types::{
+    Change, CollectionType, EventFlags, Expiry, ExpiryChange, Key, Keyspace, KeyspaceError, KeyspaceLimits, Message,
+};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::causality::{Hlc, WallMs};
-use crate::types::{
-    Change, CollectionType, EventFlags, Expiry, ExpiryChange, Key, Keyspace, KeyspaceError, KeyspaceLimits, Message,
-};
 
 struct RecordingSink {
     storage: Arc<Gated>,

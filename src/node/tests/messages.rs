@@ -1,9 +1,9 @@
 //! What a node tells its sink, and how it admits messages.
 
+use causeway_protocol::types::Message;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::types::Message;
 
 /// For each message, whether the key `k` was readable when it was delivered. `None` stands for a loss.
 struct Recording {

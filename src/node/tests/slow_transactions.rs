@@ -5,7 +5,7 @@ use std::sync::{Mutex, mpsc};
 use futures_util::future::join_all;
 
 use super::*;
-use crate::node::writers::STEP_TIME;
+use crate::writers::STEP_TIME;
 
 #[tokio::test]
 async fn other_commands_overtake_slow_transactions() {

@@ -1,9 +1,10 @@
 //! State transfers to a node that keeps working.
 
+use causeway_protocol::causality::{Ancestry, VersionVector};
+use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
+use causeway_storage::KeyChunk;
+
 use super::*;
-use crate::causality::{Ancestry, VersionVector};
-use crate::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
-use crate::storage::KeyChunk;
 
 /// A peer that sends its state.
 struct Peer {
@@ -44,7 +45,8 @@ impl Peer {
         let limit = BatchLimit { ops: keys, bytes: 1 << 20 };
         let KeyChunk { keys, is_last } =
             self.storage.snapshot().unwrap().chunk(after.map(Into::into).as_ref(), limit).unwrap();
-        let decode = |(key, bytes): (_, bytes::Bytes)| (key, crate::format::siblings::decode(&bytes).unwrap());
+        let decode =
+            |(key, bytes): (_, bytes::Bytes)| (key, causeway_protocol::format::siblings::decode(&bytes).unwrap());
         let statement = Statement {
             node: self.node,
             boot: self.boot,
@@ -196,7 +198,7 @@ async fn transfer_is_dropped_when_its_ops_arrive_first() {
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     assert!(node.is_receiving_state());
     let stored = peer.storage.disk().ops_after(0, BatchLimit { ops: 10, bytes: 1 << 20 }).unwrap();
-    let ops = stored.iter().map(|op| Arc::new(crate::format::op::decode(&op.bytes).unwrap())).collect();
+    let ops = stored.iter().map(|op| Arc::new(causeway_protocol::format::op::decode(&op.bytes).unwrap())).collect();
     node.push(Push { ops, ..peer.chunk(None, 1).push }).await.unwrap();
     wait_until(|| !node.is_receiving_state()).await;
     assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));

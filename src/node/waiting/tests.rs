@@ -1,8 +1,9 @@
 //! When a node may report that no member can supply an op.
 
+use causeway_protocol::causality::{Incarnation, Origin, WallMs};
+use causeway_protocol::replica::LinkView;
+
 use super::*;
-use crate::causality::{Incarnation, Origin, WallMs};
-use crate::replica::LinkView;
 
 fn view_of_peer(heard: u64, vector: &[Dot]) -> View {
     let vector = Some(vector.iter().copied().collect());

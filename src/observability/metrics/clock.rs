@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::{NodeHandle, wall_now};
+use causeway_protocol::causality::{MAX_REMOTE_AHEAD_MS, WallMs};
+use causeway_protocol::replica::CLOCK_AGREEMENT_MS;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::NodeMetrics;
-use crate::causality::{MAX_REMOTE_AHEAD_MS, WallMs};
-use crate::node::{NodeHandle, wall_now};
-use crate::replica::CLOCK_AGREEMENT_MS;
 
 /// How often the clock is checked.
 const INTERVAL: Duration = Duration::from_secs(1);

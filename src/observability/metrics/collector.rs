@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use causeway_node::{Inspector, NodeHandle, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{LinkView, OpRange, View};
+use causeway_storage::Damage;
+
 use super::scrape::Scrape;
 use super::{MetricsOptions, seconds_since};
-use crate::causality::WallMs;
-use crate::node::{Inspector, NodeHandle, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
-use crate::replica::{LinkView, OpRange, View};
-use crate::storage::Damage;
 
 pub(super) struct NodeCollector {
     pub(super) node: NodeHandle,

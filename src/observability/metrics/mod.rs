@@ -17,14 +17,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use causeway_node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
+use collector::NodeCollector;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
-
-use crate::causality::{NodeId, WallMs};
-use crate::node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
-use crate::replica::{LinkId, OpRange, PeerChange, View, Visible};
-use collector::NodeCollector;
 
 /// Histogram buckets for commits. They cover fast disks and disks that hang.
 const COMMIT_SECONDS: [f64; 14] =

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use causeway_node::{DiskReserveReached, NodeHandle};
+use causeway_storage::DiskSpace;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use crate::node::{DiskReserveReached, NodeHandle};
-use crate::storage::DiskSpace;
 
 /// How often limits are checked.
 const INTERVAL: Duration = Duration::from_secs(1);

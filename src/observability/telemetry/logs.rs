@@ -75,10 +75,18 @@ fn targets(filter: &str) -> (Targets, Vec<String>) {
         if level.is_none() || !part.contains('=') && !part.starts_with("causeway") {
             warnings.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
         }
-        targets.extend(level.map(|level| (target.trim(), level)));
+        targets.extend(level.into_iter().flat_map(|level| with_aliases(target.trim()).map(move |name| (name, level))));
     }
     let default = default.unwrap_or(if warnings.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
     (targets.with_default(default), warnings)
+}
+
+/// Returns the targets that a module's name stands for. Filters written for 0.4.0 call `causeway_node::owner`
+/// `causeway::node::owner`, and `causeway_net::listen` `causeway::listen`.
+fn with_aliases(module: &str) -> impl Iterator<Item = String> {
+    let aliases =
+        module.strip_prefix("causeway::").map(|path| [format!("causeway_{path}"), format!("causeway_net::{path}")]);
+    aliases.into_iter().flatten().chain([module.to_owned()])
 }
 
 /// Adds the ids of the current span to a line, under OpenTelemetry's names for logs.
@@ -121,7 +129,7 @@ mod tests {
         let (targets, unusable) = targets(filter);
         let levels = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
         let level = |target| levels.into_iter().rev().find(|level| targets.would_enable(target, level));
-        (level("causeway::http"), level("lsm_tree"), unusable.len())
+        (level("causeway_http"), level("lsm_tree"), unusable.len())
     }
 
     #[test]
@@ -142,6 +150,17 @@ mod tests {
             ("a=b=c", info, info, 1),
         ] {
             assert_eq!(levels(filter), (own, other, unusable), "{filter}");
+        }
+    }
+
+    #[test]
+    fn log_filter_takes_the_module_names_of_0_4() {
+        let (targets, _) = targets("warn,causeway::node::owner=debug,causeway::security=debug,causeway::signals=debug");
+        for target in ["causeway_node::owner", "causeway_net::security::secrets", "causeway::signals"] {
+            assert!(targets.would_enable(target, &Level::DEBUG), "{target}");
+        }
+        for target in ["causeway_node::expiry", "causeway_net::listen", "causeway"] {
+            assert!(!targets.would_enable(target, &Level::INFO), "{target}");
         }
     }
 }

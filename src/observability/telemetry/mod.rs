@@ -33,6 +33,13 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use attempts::{FAILED_PUSH_INTERVAL, MAX_FAILED_PUSHES_A_MINUTE};
+use causeway_node::{NodeHandle, Observer};
+use causeway_protocol::causality::NodeId;
+pub use environment::TraceOptions;
+use exporter::{ExportHealth, WatchedExporter};
+pub use logs::{LogFormat, subscriber};
+use observer::TelemetryObserver;
 use opentelemetry::trace::{Link, SpanKind, TraceId, TracerProvider};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
@@ -44,15 +51,6 @@ use opentelemetry_sdk::trace::{
 use prometheus::{IntCounter, Opts, Registry};
 use tokio::task::spawn_blocking;
 use tracing_subscriber::util::SubscriberInitExt;
-
-pub use attempts::{FAILED_PUSH_INTERVAL, MAX_FAILED_PUSHES_A_MINUTE};
-pub use environment::TraceOptions;
-pub use logs::{LogFormat, subscriber};
-
-use crate::causality::NodeId;
-use crate::node::{NodeHandle, Observer};
-use exporter::{ExportHealth, WatchedExporter};
-use observer::TelemetryObserver;
 use worker::SpanWorker;
 
 /// The instrumentation scope of all spans.

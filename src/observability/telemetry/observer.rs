@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant, SystemTime};
 
+use causeway_node::{NodeHandle, Observer, PushAttempt};
+use causeway_protocol::causality::{Dot, NodeId};
+use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tracing::Span;
@@ -12,9 +15,6 @@ use tracing::Span;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{name, push};
 use super::worker::SpanEvent;
-use crate::causality::{Dot, NodeId};
-use crate::node::{NodeHandle, Observer, PushAttempt};
-use crate::replica::{LinkId, OpRange, PeerChange, View, Visible};
 
 /// The queue of the thread that makes spans.
 pub(super) struct SpanQueue {

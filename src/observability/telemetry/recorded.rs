@@ -4,13 +4,12 @@
 use std::collections::VecDeque;
 use std::sync::OnceLock;
 
+use causeway_node::NodeHandle;
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::format;
+use causeway_protocol::replica::{Op, OpRange, TraceContext};
+use causeway_storage::BatchLimit;
 use parking_lot::Mutex;
-
-use crate::causality::{Dot, WallMs};
-use crate::format;
-use crate::node::NodeHandle;
-use crate::replica::{Op, OpRange, TraceContext};
-use crate::storage::BatchLimit;
 
 /// The data that spans need of an op whose trace is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::replica::TraceContext;
 use opentelemetry::trace::{Event, Span as _, SpanBuilder, SpanKind, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::SdkTracer;
@@ -11,8 +13,6 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::attempts::{AttemptSummary, FailedAttempt};
 use super::recorded::SampledOp;
-use crate::causality::{NodeId, WallMs};
-use crate::replica::TraceContext;
 use crate::requests::span_context;
 
 /// Makes the spans of one node.

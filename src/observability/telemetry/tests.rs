@@ -6,6 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use causeway_node::{AdmissionLimit, NoObserver, NodeOptions, PushAttempt};
+use causeway_protocol::causality::{Hlc, Incarnation, Origin, WallMs};
+use causeway_protocol::replica::*;
+use causeway_protocol::types::Entry;
+use causeway_storage::{DiskStorage, StoreIdentity};
 use opentelemetry::trace::Status;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::SpanData;
@@ -13,11 +18,6 @@ use tracing::subscriber::{DefaultGuard, set_default};
 
 use super::attempts::FailedAttempts;
 use super::*;
-use crate::causality::{Hlc, Incarnation, Origin, WallMs};
-use crate::node::{AdmissionLimit, NoObserver, NodeOptions, PushAttempt};
-use crate::replica::*;
-use crate::storage::{DiskStorage, StoreIdentity};
-use crate::types::Entry;
 
 /// A collector in memory. Exports wait while it is closed.
 #[derive(Clone, Debug, Default)]
@@ -218,7 +218,7 @@ async fn after_a_restart_the_spans_come_from_the_log() {
         min_free_bytes: 0,
         max_log_bytes: 1 << 30,
     };
-    let running = crate::node::start(options, Arc::new(storage), recovered, Arc::new(NoObserver)).unwrap();
+    let running = causeway_node::start(options, Arc::new(storage), recovered, Arc::new(NoObserver)).unwrap();
     let mut dots = Vec::new();
     for counter in 1..=600 {
         let write = Write {

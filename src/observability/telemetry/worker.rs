@@ -6,6 +6,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
+use causeway_node::PushAttempt;
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::replica::{LinkId, OpRange};
+use causeway_util::background::PanicGuard;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use prometheus::IntCounter;
 
@@ -14,10 +18,6 @@ use super::exporter::ExportHealth;
 use super::observer::SpanQueue;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{LEFT_OUT, Spans, time};
-use crate::background::PanicGuard;
-use crate::causality::{NodeId, WallMs};
-use crate::node::PushAttempt;
-use crate::replica::{LinkId, OpRange};
 
 /// How many events may wait for this thread. Each is small, whatever the ops contain.
 const MAX_EVENTS: usize = 16_384;

@@ -1,10 +1,10 @@
 //! `BITFIELD`: whole numbers of any width, at any [bit](super::bits) of a string.
 
 use super::bits::{self, bit, set_bit};
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, SYNTAX, error};
-use crate::redis::numbers::integer;
-use crate::redis::reply::Reply;
+use crate::call::Call;
+use crate::error::{CommandError, Result, SYNTAX, error};
+use crate::numbers::integer;
+use crate::reply::Reply;
 
 const BAD_TYPE: CommandError =
     error("Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.");

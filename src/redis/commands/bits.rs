@@ -2,12 +2,13 @@
 
 use std::ops::RangeInclusive;
 
+use causeway_protocol::types::{ExpiryChange, Limit, StringReader};
+
 use super::strings::bytes_of;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
-use crate::redis::numbers::integer;
-use crate::redis::reply::Reply;
-use crate::types::{ExpiryChange, Limit, StringReader};
+use crate::call::Call;
+use crate::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
+use crate::numbers::integer;
+use crate::reply::Reply;
 
 /// The bits of Redis' largest string. The node's own limit has another error.
 const MAX_BITS: usize = 1 << 32;

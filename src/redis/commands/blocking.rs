@@ -5,31 +5,31 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::{Awaited, Waiter};
+use causeway_protocol::types::{CollectionType, Key, KeyspaceError, StreamId};
+use causeway_util::budget::Lease;
 use tokio::time::Instant;
 
 use super::transactions::LONGEST_WAIT;
-use crate::budget::Lease;
-use crate::node::{Awaited, Waiter};
-use crate::redis::ServerState;
-use crate::redis::call::{Call, Unfinished};
-use crate::redis::error::{Result, error};
-use crate::redis::numbers::{double, integer};
-use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Key, KeyspaceError, StreamId};
+use crate::ServerState;
+use crate::call::{Call, Unfinished};
+use crate::error::{Result, error};
+use crate::numbers::{double, integer};
+use crate::reply::Reply;
 
 /// The memory of a key that a client waits for, without its text.
 const WAITED_KEY_BYTES: usize = 1_024;
 
-pub(in crate::redis) struct BlockedPop {
-    pub(in crate::redis) waiter: Waiter,
-    pub(in crate::redis) deadline: Instant,
+pub(crate) struct BlockedPop {
+    pub(crate) waiter: Waiter,
+    pub(crate) deadline: Instant,
     /// For `XREAD`, the id after which it reads each key.
     pub(super) last_ids: Vec<StreamId>,
     _lease: Lease,
 }
 
 impl BlockedPop {
-    pub(in crate::redis) fn new(
+    pub(crate) fn new(
         server: &ServerState,
         keys: &[impl AsRef<str>],
         awaited: Awaited,

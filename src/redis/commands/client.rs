@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use causeway_net::security::auth::Scope;
+
 use super::server::subcommand_error;
-use crate::redis::call::{Call, ClientLibrary, ClientSession, ReplyMode};
-use crate::redis::clients::{ClientActivity, ClientBuffers, ClientEntry, Unblocking};
-use crate::redis::error::{Result, SYNTAX, error, shown};
-use crate::redis::numbers::integer;
-use crate::redis::reply::{OK, Reply};
-use crate::security::auth::Scope;
+use crate::call::{Call, ClientLibrary, ClientSession, ReplyMode};
+use crate::clients::{ClientActivity, ClientBuffers, ClientEntry, Unblocking};
+use crate::error::{Result, SYNTAX, error, shown};
+use crate::numbers::integer;
+use crate::reply::{OK, Reply};
 
 const MAX_NAME_BYTES: usize = 1_024;
 

@@ -3,15 +3,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use causeway_protocol::types::CollectionType::{self, Set, SortedSet};
+use causeway_protocol::types::{Element, KeyspaceError, NameRange, Score};
+
 use super::sets::SetOperation;
 use super::sorted_sets;
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, DistinctElements, ElementList};
-use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::numbers::double;
-use crate::redis::reply::Reply;
-use crate::types::CollectionType::{self, Set, SortedSet};
-use crate::types::{Element, KeyspaceError, NameRange, Score};
+use crate::call::Call;
+use crate::element_list::{Columns, DistinctElements, ElementList};
+use crate::error::{Result, SYNTAX, error};
+use crate::numbers::double;
+use crate::reply::Reply;
 
 /// What a union, an intersection or a difference does with its result.
 #[derive(Clone, Copy, PartialEq)]

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::EventFlags;
+
 use super::server::subcommand_error;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, SYNTAX, error, shown};
-use crate::redis::glob::Glob;
-use crate::redis::numbers::integer;
-use crate::redis::reply::{OK, Reply};
-use crate::redis::slow_log;
-use crate::security::auth::Scope;
-use crate::types::EventFlags;
+use crate::call::Call;
+use crate::error::{CommandError, Result, SYNTAX, error, shown};
+use crate::glob::Glob;
+use crate::numbers::integer;
+use crate::reply::{OK, Reply};
+use crate::slow_log;
 
 const EVENTS: &str = "notify-keyspace-events";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";

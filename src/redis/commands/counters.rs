@@ -1,11 +1,12 @@
 //! Counters, and strings that are numbers.
 
-use crate::redis::call::Call;
-use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, error};
-use crate::redis::numbers::{FloatOperand, integer};
-use crate::redis::reply::Reply;
-use crate::security::auth::Scope;
-use crate::types::ShownValue;
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::ShownValue;
+
+use crate::call::Call;
+use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, error};
+use crate::numbers::{FloatOperand, integer};
+use crate::reply::Reply;
 
 pub(super) fn incrby(call: &mut Call) -> Result<Reply> {
     add(call, |call| call.integer())

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::types::{CollectionType, Element, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order};
+
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping, ReplySize};
-use crate::redis::error::Result;
-use crate::redis::numbers::double_text;
-use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Element, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order};
+use crate::call::Call;
+use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping, ReplySize};
+use crate::error::Result;
+use crate::numbers::double_text;
+use crate::reply::Reply;
 
 /// About the memory of an element that a scan has found, besides its name and value.
 const SCANNED_BYTES: usize = 2 * size_of::<Element>();

@@ -1,11 +1,12 @@
 //! Expiry. All times are cluster time.
 
-use crate::causality::WallMs;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
-use crate::redis::numbers::integer;
-use crate::redis::reply::Reply;
-use crate::types::{Outline, Ttl};
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::{Outline, Ttl};
+
+use crate::call::Call;
+use crate::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
+use crate::numbers::integer;
+use crate::reply::Reply;
 
 /// How a command counts time.
 #[derive(Clone, Copy, PartialEq)]

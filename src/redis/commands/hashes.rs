@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::types::CollectionType::Hash;
+
 use super::elements;
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, Grouping};
-use crate::redis::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
-use crate::redis::numbers::{FloatOperand, integer};
-use crate::redis::reply::{OK, Reply};
-use crate::types::CollectionType::Hash;
+use crate::call::Call;
+use crate::element_list::{Columns, Grouping};
+use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
+use crate::numbers::{FloatOperand, integer};
+use crate::reply::{OK, Reply};
 
 fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
     let (key, name) = (call.key()?, call.bytes()?);

@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, coded};
-use crate::redis::reply::{OK, Reply};
-use crate::types::{HyperLogLog, HyperLogLogError, Item, Registers};
+use causeway_protocol::types::{HyperLogLog, HyperLogLogError, Item, Registers};
+
+use crate::call::Call;
+use crate::error::{CommandError, Result, coded};
+use crate::reply::{OK, Reply};
 
 impl From<HyperLogLogError> for CommandError {
     fn from(error: HyperLogLogError) -> Self {

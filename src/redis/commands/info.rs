@@ -3,17 +3,18 @@
 
 use std::fmt::{Display, Write};
 
+use causeway_net::security::auth::Scope;
+use causeway_node::NodeHandle;
+use causeway_observability::usage::{self, CpuTime};
+use causeway_protocol::types::KeyCount;
+use causeway_protocol::types::key_name::DATABASES;
+
 use super::server::REDIS_VERSION;
 use super::{COMMANDS, replication, sentinel};
-use crate::node::NodeHandle;
-use crate::redis::call::Call;
-use crate::redis::error::Result;
-use crate::redis::pubsub::Topic;
-use crate::redis::reply::Reply;
-use crate::security::auth::Scope;
-use crate::types::KeyCount;
-use crate::types::key_name::DATABASES;
-use crate::usage::{self, CpuTime};
+use crate::call::Call;
+use crate::error::Result;
+use crate::pubsub::Topic;
+use crate::reply::Reply;
 
 type Section = (&'static str, fn(&Call, &mut InfoText));
 

@@ -1,11 +1,12 @@
 //! `MEMORY USAGE` and `OBJECT ENCODING`, with which tools describe a key. Neither reads more than a few hundred elements.
 
+use causeway_protocol::types::{CollectionType, DataType, Element, MAX_SORTED_ELEMENTS, NameRange};
+
 use super::server::subcommand_error;
-use crate::redis::call::Call;
-use crate::redis::error::{Result, SYNTAX};
-use crate::redis::numbers::integer;
-use crate::redis::reply::Reply;
-use crate::types::{CollectionType, DataType, Element, MAX_SORTED_ELEMENTS, NameRange};
+use crate::call::Call;
+use crate::error::{Result, SYNTAX};
+use crate::numbers::integer;
+use crate::reply::Reply;
 
 /// About what a record stores besides its name and its value.
 const RECORD_BYTES: usize = 48;

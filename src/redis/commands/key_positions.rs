@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::redis::framing::Words;
-use crate::redis::numbers::integer;
+use crate::framing::Words;
+use crate::numbers::integer;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyPositions {

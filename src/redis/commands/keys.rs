@@ -1,9 +1,10 @@
 //! Keys of any type.
 
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, NO_SUCH_KEY, Result, SYNTAX, error};
-use crate::redis::reply::{OK, Reply};
-use crate::types::{DataType, Outline};
+use causeway_protocol::types::{DataType, Outline};
+
+use crate::call::Call;
+use crate::error::{CommandError, NO_SUCH_KEY, Result, SYNTAX, error};
+use crate::reply::{OK, Reply};
 
 const SAME_KEY: CommandError = error("source and destination objects are the same");
 

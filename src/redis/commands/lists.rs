@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 
+use causeway_protocol::types::CollectionType::List;
+use causeway_protocol::types::{Element, End, Span};
+
 use super::blocking::{self, take_first};
 use super::ordered::{self, RangeRemoval, Ranks, take_end};
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ELEMENT_BYTES, Grouping};
-use crate::redis::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
-use crate::redis::reply::{OK, Reply};
-use crate::types::CollectionType::List;
-use crate::types::{Element, End, Span};
+use crate::call::Call;
+use crate::element_list::{Columns, ELEMENT_BYTES, Grouping};
+use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
+use crate::reply::{OK, Reply};
 
 const ZERO_RANK: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
                          or use negative to start from the end of the list";

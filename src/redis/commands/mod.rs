@@ -38,18 +38,19 @@ mod transactions;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+pub(super) use blocking::BlockedPop;
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::KeyCause;
+pub(super) use sentinel::wait_for_primary;
+pub(super) use server::REDIS_VERSION;
+pub(super) use table::COMMANDS;
+pub(super) use transactions::wait_for_peers;
+
 use self::key_positions::KeyPositions;
 use super::call::Call;
 use super::error::{CommandError, Result, coded, shown, wrong_arity};
 use super::framing::Words;
 use super::reply::Reply;
-use crate::security::auth::Scope;
-use crate::types::KeyCause;
-pub(super) use blocking::BlockedPop;
-pub(super) use sentinel::wait_for_primary;
-pub(super) use server::REDIS_VERSION;
-pub(super) use table::COMMANDS;
-pub(super) use transactions::wait_for_peers;
 
 type Handler = fn(&mut Call) -> Result<Reply>;
 

@@ -3,15 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use causeway_protocol::types::key_name::name_of;
+use causeway_protocol::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, Span};
 use itertools::Itertools;
 
 use super::blocking::{self, take_first};
-use crate::redis::call::{Call, Unfinished};
-use crate::redis::element_list::{Columns, ElementList, Grouping};
-use crate::redis::error::{Result, SYNTAX};
-use crate::redis::reply::Reply;
-use crate::types::key_name::name_of;
-use crate::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, Span};
+use crate::call::{Call, Unfinished};
+use crate::element_list::{Columns, ElementList, Grouping};
+use crate::error::{Result, SYNTAX};
+use crate::reply::Reply;
 
 /// About what the removal of an element takes in an op, besides its name.
 const REMOVAL_BYTES: usize = 64;

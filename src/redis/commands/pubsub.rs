@@ -1,14 +1,15 @@
 //! Publishing, and questions about subscriptions. For `SUBSCRIBE` and its kin, these functions only check the arguments:
-//! the [connection](crate::redis::pubsub::Subscriber) carries them out.
+//! the [connection](crate::pubsub::Subscriber) carries them out.
+
+use causeway_protocol::types::Message;
 
 use super::server::subcommand_error;
-use crate::redis::call::Call;
-use crate::redis::error::{Result, error};
-use crate::redis::glob::Glob;
-use crate::redis::pubsub::Topic;
-use crate::redis::reply::{OK, Reply};
-use crate::redis::sentinel;
-use crate::types::Message;
+use crate::call::Call;
+use crate::error::{Result, error};
+use crate::glob::Glob;
+use crate::pubsub::Topic;
+use crate::reply::{OK, Reply};
+use crate::sentinel;
 
 pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
     let message = Message { channel: call.bytes()?.into(), payload: call.bytes()?.into(), is_sharded };

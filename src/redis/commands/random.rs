@@ -3,13 +3,13 @@
 
 use std::ops::Bound;
 
+use causeway_protocol::types::{CollectionType, Name, NameRange};
 use itertools::Itertools;
 
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, DistinctElements, ElementList};
-use crate::redis::error::{Result, SYNTAX, within};
-use crate::redis::reply::Reply;
-use crate::types::{CollectionType, Name, NameRange};
+use crate::call::Call;
+use crate::element_list::{Columns, DistinctElements, ElementList};
+use crate::error::{Result, SYNTAX, within};
+use crate::reply::Reply;
 
 /// A choice from so many elements is uniform.
 const SMALL_COLLECTION: usize = 128;

@@ -6,10 +6,11 @@
 //!
 //! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 
-use crate::node::{NodeHandle, SentinelDemand, ServiceState};
-use crate::redis::call::Call;
-use crate::redis::error::Result;
-use crate::redis::reply::Reply;
+use causeway_node::{NodeHandle, SentinelDemand, ServiceState};
+
+use crate::call::Call;
+use crate::error::Result;
+use crate::reply::Reply;
 
 /// The host and the port of an unknown master.
 const NO_HOST: &str = "?";

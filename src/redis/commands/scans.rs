@@ -3,18 +3,18 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
+use causeway_protocol::types::{DataType, Key, Keyspace, Outline, Siblings};
+use causeway_storage::{Snapshot, StoredKeys};
 use itertools::Itertools;
 
 use super::keys::type_name;
-use crate::redis::call::{Call, Unfinished};
-use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
-use crate::redis::error::{CommandError, Result, SYNTAX, error};
-use crate::redis::glob::Glob;
-use crate::redis::reply::{OK, Reply};
-use crate::redis::turn::KEY_OVERHEAD_BYTES;
-use crate::storage::{Snapshot, StoredKeys};
-use crate::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
-use crate::types::{DataType, Key, Keyspace, Outline, Siblings};
+use crate::call::{Call, Unfinished};
+use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
+use crate::error::{CommandError, Result, SYNTAX, error};
+use crate::glob::Glob;
+use crate::reply::{OK, Reply};
+use crate::turn::KEY_OVERHEAD_BYTES;
 
 const DEFAULT_COUNT: usize = 10;
 /// `SCAN` counts so many expired keys as one, so that a client needs few requests to get past them.

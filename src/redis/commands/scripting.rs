@@ -1,11 +1,12 @@
 //! `EVAL` and its kin. The module [`scripts`] runs them.
 
+use causeway_net::security::auth::Scope;
+
 use super::server::subcommand_error;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, coded, error};
-use crate::redis::reply::{OK, Reply};
-use crate::redis::scripts;
-use crate::security::auth::Scope;
+use crate::call::Call;
+use crate::error::{CommandError, Result, coded, error};
+use crate::reply::{OK, Reply};
+use crate::scripts;
 
 const NO_SCRIPT: CommandError = coded("NOSCRIPT", "No matching script. Please use EVAL.");
 const NO_DEBUGGER: CommandError =

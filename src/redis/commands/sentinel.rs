@@ -1,17 +1,17 @@
-//! `SENTINEL`: the questions with which libraries find their node. [`crate::redis::sentinel`] tells them of changes.
+//! `SENTINEL`: the questions with which libraries find their node. [`crate::sentinel`] tells them of changes.
 
 use std::time::Duration;
 
+use causeway_node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
 use tokio::time::timeout;
 
 use super::server::subcommand_error;
-use crate::node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
-use crate::redis::ServerState;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, Result, coded, error};
-use crate::redis::framing::Words;
-use crate::redis::reply::Reply;
-use crate::redis::sentinel::{Master, MasterKind, MasterName};
+use crate::ServerState;
+use crate::call::Call;
+use crate::error::{CommandError, Result, coded, error};
+use crate::framing::Words;
+use crate::reply::Reply;
+use crate::sentinel::{Master, MasterKind, MasterName};
 
 const NO_SUCH_NAME: CommandError =
     error("No such master with that name: a node has 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES");
@@ -23,7 +23,7 @@ const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again i
 
 /// Waits a moment for the first primary after a start, if the command asks for that name. A program that starts with
 /// the nodes would end with an error.
-pub(in crate::redis) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
+pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
     const PATIENCE: Duration = Duration::from_secs(3);
     let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
     if name.is_some_and(|name| name.kind == MasterKind::Primary) {

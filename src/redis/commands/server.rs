@@ -2,13 +2,13 @@
 //! on, and nothing that needs the scope `status`.
 
 use super::{Access, COMMANDS, CommandSpec, Group, find};
-use crate::redis::call::Call;
-use crate::redis::element_list::ReplySize;
-use crate::redis::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::redis::reply::Reply;
+use crate::call::Call;
+use crate::element_list::ReplySize;
+use crate::error::{CommandError, Result, error, shown, wrong_arity};
+use crate::reply::Reply;
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
-pub(in crate::redis) const REDIS_VERSION: &str = "7.0.0";
+pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {

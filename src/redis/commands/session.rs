@@ -7,10 +7,10 @@ use tracing::warn;
 use super::client::set_name;
 use super::replication::role_in_hello;
 use super::server::REDIS_VERSION;
-use crate::redis::call::{Call, ClientSession};
-use crate::redis::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
-use crate::redis::numbers::integer;
-use crate::redis::reply::{OK, Reply, Resp};
+use crate::call::{Call, ClientSession};
+use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
+use crate::numbers::integer;
+use crate::reply::{OK, Reply, Resp};
 
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     let resp = match call.args.next().map(integer) {

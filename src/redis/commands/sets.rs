@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 
+use causeway_protocol::types::CollectionType::Set;
+use causeway_protocol::types::{Element, NameRange};
+
 use super::elements;
 use super::random;
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, DistinctElements, ElementList, Grouping};
-use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::reply::Reply;
-use crate::types::CollectionType::Set;
-use crate::types::{Element, NameRange};
+use crate::call::Call;
+use crate::element_list::{Columns, DistinctElements, ElementList, Grouping};
+use crate::error::{Result, SYNTAX, error};
+use crate::reply::Reply;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum SetOperation {

@@ -1,12 +1,13 @@
 //! `SLOWLOG`. A client sees the commands of its own token. With the scope `status` it sees the names of the others, too, and
 //! with `admin` their arguments.
 
+use causeway_net::security::auth::Scope;
+
 use super::server::subcommand_error;
-use crate::redis::call::Call;
-use crate::redis::error::{Result, error};
-use crate::redis::reply::{OK, Reply};
-use crate::redis::slow_log::SlowEntry;
-use crate::security::auth::Scope;
+use crate::call::Call;
+use crate::error::{Result, error};
+use crate::reply::{OK, Reply};
+use crate::slow_log::SlowEntry;
 
 const DEFAULT_COUNT: i64 = 10;
 

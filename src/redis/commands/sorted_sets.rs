@@ -2,16 +2,17 @@
 
 use std::ops::Bound;
 
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::CollectionType::SortedSet;
+use causeway_protocol::types::{End, Score, Span};
+
 use super::elements;
 use super::ordered::{self, RangeRemoval, Ranks};
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping};
-use crate::redis::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
-use crate::redis::numbers::{double, integer, lenient_double};
-use crate::redis::reply::Reply;
-use crate::security::auth::Scope;
-use crate::types::CollectionType::SortedSet;
-use crate::types::{End, Score, Span};
+use crate::call::Call;
+use crate::element_list::{Columns, ElementList, Grouping};
+use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
+use crate::numbers::{double, integer, lenient_double};
+use crate::reply::Reply;
 
 #[derive(Default)]
 struct AddFlags {

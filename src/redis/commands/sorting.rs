@@ -5,14 +5,15 @@ mod bounded;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
+use causeway_protocol::types::{DataType, Element, End, Item, KeyspaceError, Score, Span};
+
 use self::bounded::BoundedSort;
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, Grouping, ReplySize};
-use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::numbers::lenient_double;
-use crate::redis::reply::Reply;
-use crate::types::CollectionType::{Hash, List, Set, SortedSet};
-use crate::types::{DataType, Element, End, Item, KeyspaceError, Score, Span};
+use crate::call::Call;
+use crate::element_list::{Columns, ElementList, Grouping, ReplySize};
+use crate::error::{Result, SYNTAX, error};
+use crate::numbers::lenient_double;
+use crate::reply::Reply;
 
 #[derive(Default)]
 struct SortOptions<'a> {

@@ -1,11 +1,12 @@
 //! Strings.
 
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::{ExpiryChange, Item, Limit, Ttl};
+
 use super::expiry::{TimeForm, ttl_until};
-use crate::redis::call::Call;
-use crate::redis::error::{Result, SYNTAX, error};
-use crate::redis::reply::{OK, Reply};
-use crate::security::auth::Scope;
-use crate::types::{ExpiryChange, Item, Limit, Ttl};
+use crate::call::Call;
+use crate::error::{Result, SYNTAX, error};
+use crate::reply::{OK, Reply};
 
 fn value_of(item: Option<Item>) -> Reply {
     item.map(|item| item.value).into()

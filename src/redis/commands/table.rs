@@ -4,6 +4,8 @@ mod collections;
 
 use std::sync::LazyLock;
 
+use causeway_protocol::types::KeyCause;
+
 use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
 use super::Flag::{
     Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
@@ -20,9 +22,8 @@ use super::{
     CommandSpec, bitfields, bits, client, command, config, counters, expiry, hyperloglogs, info, inspection, keys,
     pubsub, replication, scans, scripting, sentinel, server, session, slowlog, sorting, strings, transactions,
 };
-use crate::types::KeyCause;
 
-pub(in crate::redis) static COMMANDS: LazyLock<Vec<CommandSpec>> =
+pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
     LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());
 
 const NO_CLUSTER: &str = "Tells tools that this is no Redis Cluster";

@@ -1,16 +1,17 @@
-//! Transactions and `WAIT`. The [pipeline](crate::redis::pipeline) queues the commands of a transaction, and the
-//! [batch](crate::redis::batch) runs them.
+//! Transactions and `WAIT`. The [pipeline](crate::pipeline) queues the commands of a transaction, and the
+//! [batch](crate::batch) runs them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::NodeHandle;
+
 use super::blocking::timeout_in_millis;
-use crate::node::NodeHandle;
-use crate::redis::call::{Call, ClientSession};
-use crate::redis::error::{NOT_AN_INTEGER, Result, error, within};
-use crate::redis::framing::Words;
-use crate::redis::numbers::integer;
-use crate::redis::reply::{OK, Reply};
+use crate::call::{Call, ClientSession};
+use crate::error::{NOT_AN_INTEGER, Result, error, within};
+use crate::framing::Words;
+use crate::numbers::integer;
+use crate::reply::{OK, Reply};
 
 /// The memory of a watched key, without its text and its siblings.
 const WATCH_BYTES: usize = 96;
@@ -55,7 +56,7 @@ pub(super) fn wait(call: &mut Call) -> Result<Reply> {
 }
 
 /// Waits as the words of a `WAIT` command ask, if they are valid.
-pub(in crate::redis) async fn wait_for_peers(node: &NodeHandle, session: &ClientSession, words: Words<'_>) {
+pub(crate) async fn wait_for_peers(node: &NodeHandle, session: &ClientSession, words: Words<'_>) {
     if session.is_authenticated
         && let Ok((wanted, timeout)) = wait_arguments(words.skip(1))
     {

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::Awaited;
+use causeway_protocol::format::forwarding::AwaitedKeys;
+use causeway_protocol::replica::Write;
+use causeway_protocol::types::{CollectionType, GroupName, Keyspace, KeyspaceError};
 use tokio::time::Instant;
 
-use crate::format::forwarding::AwaitedKeys;
-use crate::node::Awaited;
-use crate::redis::ServerState;
-use crate::redis::batch::{BatchResult, bug};
-use crate::redis::call::Unfinished;
-use crate::redis::commands::BlockedPop;
-use crate::redis::error::{CommandError, Result};
-use crate::replica::Write;
-use crate::types::{CollectionType, GroupName, Keyspace, KeyspaceError};
+use crate::ServerState;
+use crate::batch::{BatchResult, bug};
+use crate::call::Unfinished;
+use crate::commands::BlockedPop;
+use crate::error::{CommandError, Result};
 
 pub(super) fn awaited_keys(pop: &BlockedPop) -> AwaitedKeys {
     let (kind, group) = match pop.waiter.awaited() {

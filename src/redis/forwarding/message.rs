@@ -6,14 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey};
-use crate::redis::call::{ClientSession, Watchlist};
-use crate::redis::framing::RawCommand;
-use crate::redis::pipeline::{Invocation, Step};
-use crate::redis::reply::Resp;
-use crate::redis::{ServerState, commands, scripts};
-use crate::security::auth::{Grant, Scope};
-use crate::types::key_name::DATABASES;
+use causeway_net::security::auth::{Grant, Scope};
+use causeway_protocol::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey};
+use causeway_protocol::types::key_name::DATABASES;
+
+use crate::call::{ClientSession, Watchlist};
+use crate::framing::RawCommand;
+use crate::pipeline::{Invocation, Step};
+use crate::reply::Resp;
+use crate::{ServerState, commands, scripts};
 
 /// How a command names a script.
 pub(super) enum ScriptMention<'a> {

@@ -19,6 +19,8 @@ use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings, OrderedWrite};
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntCounterVec};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -37,8 +39,6 @@ use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
 use super::socket::Socket;
-use crate::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
-use crate::node::{NodeHandle, OrderRefusal, OrderedSettings, OrderedWrite};
 
 /// Every batch has room for replies of this size.
 const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;

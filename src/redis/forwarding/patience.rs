@@ -16,12 +16,12 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::redis::batch::BatchResult;
-use crate::redis::call::{ClientSession, Unfinished};
-use crate::redis::executor::Outcome;
-use crate::redis::pipeline::Step;
-use crate::redis::reply::Reply;
-use crate::redis::socket::Socket;
+use crate::batch::BatchResult;
+use crate::call::{ClientSession, Unfinished};
+use crate::executor::Outcome;
+use crate::pipeline::Step;
+use crate::reply::Reply;
+use crate::socket::Socket;
 
 /// A client that is silent for so long waits for its reply.
 const SILENCE: Duration = Duration::from_millis(100);

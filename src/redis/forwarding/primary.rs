@@ -5,18 +5,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_node::BatchRunner;
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
+
 use super::blocking::awaited_keys;
 use super::message::{self, ScriptMention, script_of};
-use crate::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
-use crate::node::BatchRunner;
-use crate::redis::batch::BatchResult;
-use crate::redis::call::Unfinished;
-use crate::redis::error::{CommandError, Need, Reach};
-use crate::redis::executor::{Executor, OrderedTerms, Outcome};
-use crate::redis::memory::ALLOWANCE_BYTES;
-use crate::redis::pipeline::Step;
-use crate::redis::telemetry::BatchTelemetry;
-use crate::redis::{ServerState, scripts};
+use crate::batch::BatchResult;
+use crate::call::Unfinished;
+use crate::error::{CommandError, Need, Reach};
+use crate::executor::{Executor, OrderedTerms, Outcome};
+use crate::memory::ALLOWANCE_BYTES;
+use crate::pipeline::Step;
+use crate::telemetry::BatchTelemetry;
+use crate::{ServerState, scripts};
 
 /// After this long, a batch leaves its remaining steps to another bundle, because the other batches wait for the answer.
 const TIME_SLICE: Duration = Duration::from_millis(50);

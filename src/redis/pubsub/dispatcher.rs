@@ -3,14 +3,14 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
+use causeway_protocol::types::Message;
+use causeway_util::budget::{Budget, Lease};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
 
 use super::mailbox::{Delivery, Mailbox, MessageRun};
 use super::registry::{Name, Registry, Topic};
 use super::{BrokerState, memory_bytes};
-use crate::budget::{Budget, Lease};
-use crate::types::Message;
 
 /// The messages of consecutive ops are delivered together, up to about this size. A run then costs a subscriber little
 /// more than one message.

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use causeway_protocol::types::Message;
+use causeway_util::budget::Lease;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::registry::{Name, Topic};
-use crate::budget::Lease;
-use crate::redis::memory::ALLOWANCE_BYTES;
-use crate::redis::reply::{ReplyBuffer, Resp};
-use crate::types::Message;
+use crate::memory::ALLOWANCE_BYTES;
+use crate::reply::{ReplyBuffer, Resp};
 
 /// Consecutive messages of one channel.
 pub(super) struct MessageRun {

@@ -19,6 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
+use causeway_node::MessageSink;
+use causeway_protocol::types::Message;
+use causeway_util::background::PanicGuard;
+use causeway_util::budget::{Budget, Waitlist};
 use parking_lot::{RwLock, RwLockReadGuard};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
@@ -26,10 +30,6 @@ use tokio::sync::oneshot;
 use self::dispatcher::{Dispatcher, Job};
 pub(super) use self::registry::{Registry, Topic};
 pub(super) use self::subscriber::Subscriber;
-use crate::background::PanicGuard;
-use crate::budget::{Budget, Waitlist};
-use crate::node::MessageSink;
-use crate::types::Message;
 
 /// Clients' writes wait while the dispatcher has more messages than this ahead of it.
 const USUAL_QUEUE_BYTES: usize = 256 << 10;

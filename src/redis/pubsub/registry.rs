@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use causeway_protocol::types::Message;
+
 use super::mailbox::Mailbox;
-use crate::redis::glob::Glob;
-use crate::types::Message;
+use crate::glob::Glob;
 
 /// The memory of a subscription, without its name.
 const SUBSCRIPTION_BYTES: usize = 160;
@@ -18,7 +19,7 @@ pub(super) type Audience = BTreeMap<u64, Arc<Mailbox>>;
 
 /// What the name of a subscription stands for. Each kind has its own names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::redis) enum Topic {
+pub(crate) enum Topic {
     Channel,
     Pattern,
     ShardChannel,
@@ -41,7 +42,7 @@ impl Topic {
 }
 
 #[derive(Default)]
-pub(in crate::redis) struct Registry {
+pub(crate) struct Registry {
     /// By topic.
     audiences: [HashMap<Name, Audience>; 3],
     /// By the id of the connection. Each has at least one subscription.
@@ -58,16 +59,16 @@ struct Subscriptions {
 }
 
 impl Registry {
-    pub(in crate::redis) fn names(&self, topic: Topic) -> impl ExactSizeIterator<Item = &Name> {
+    pub(crate) fn names(&self, topic: Topic) -> impl ExactSizeIterator<Item = &Name> {
         self.audiences[topic as usize].keys()
     }
 
-    pub(in crate::redis) fn subscribers_of(&self, topic: Topic, name: &[u8]) -> usize {
+    pub(crate) fn subscribers_of(&self, topic: Topic, name: &[u8]) -> usize {
         self.audiences[topic as usize].get(name).map_or(0, Audience::len)
     }
 
     /// Returns how often this node would deliver a message.
-    pub(in crate::redis) fn deliveries_of(&self, message: &Message) -> usize {
+    pub(crate) fn deliveries_of(&self, message: &Message) -> usize {
         self.audiences_of(message).map(|(_, audience)| audience.len()).sum()
     }
 

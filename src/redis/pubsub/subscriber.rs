@@ -3,22 +3,22 @@
 use std::io;
 use std::sync::Arc;
 
+use causeway_net::security::auth::Grant;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
 use super::dispatcher::{ChangeOutcome, Job, NoRoom, SubscriptionChange};
 use super::mailbox::Mailbox;
 use super::registry::Topic;
-use crate::redis::ServerState;
-use crate::redis::call::ClientSession;
-use crate::redis::error::refusal;
-use crate::redis::pipeline::Invocation;
-use crate::redis::reply::ReplyBuffer;
-use crate::redis::socket::Socket;
-use crate::security::auth::Grant;
+use crate::ServerState;
+use crate::call::ClientSession;
+use crate::error::refusal;
+use crate::pipeline::Invocation;
+use crate::reply::ReplyBuffer;
+use crate::socket::Socket;
 
 /// Its subscriptions end when it is dropped.
-pub(in crate::redis) struct Subscriber<'a> {
+pub(crate) struct Subscriber<'a> {
     server: &'a ServerState,
     mailbox: Arc<Mailbox>,
     /// The token that allowed the subscriptions.
@@ -26,13 +26,13 @@ pub(in crate::redis) struct Subscriber<'a> {
 }
 
 impl<'a> Subscriber<'a> {
-    pub(in crate::redis) fn new(server: &'a ServerState, session: &ClientSession) -> Self {
+    pub(crate) fn new(server: &'a ServerState, session: &ClientSession) -> Self {
         Self { server, mailbox: Mailbox::new(session.id), grant: session.grant.clone() }
     }
 
     /// Carries out a command such as `SUBSCRIBE` or `PUNSUBSCRIBE`, whose arguments were checked. Sends the messages from
     /// before it, and returns its replies.
-    pub(in crate::redis) async fn change(
+    pub(crate) async fn change(
         &self,
         command @ Invocation { spec, raw }: &Invocation,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
@@ -65,14 +65,14 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Returns when no other client sees the subscriptions any more.
-    pub(in crate::redis) async fn end(self) {
+    pub(crate) async fn end(self) {
         let broker = &self.server.broker;
         drop(self);
         broker.until_dispatched().await;
     }
 
     /// Sends the messages that are visible on the node. A reply may follow, because no message is half sent.
-    pub(in crate::redis) async fn send_arrived(
+    pub(crate) async fn send_arrived(
         &self,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
         session: &ClientSession,
@@ -102,7 +102,7 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
-    pub(in crate::redis) async fn send_until_input(
+    pub(crate) async fn send_until_input(
         &self,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
         session: &ClientSession,

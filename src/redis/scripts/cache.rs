@@ -12,7 +12,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::compiler::compile_script;
 use super::counters::IncrementedKeys;
-use crate::redis::error::{Result, error, shown};
+use crate::error::{Result, error, shown};
 
 const LOADED_BYTES: u64 = 24 << 20;
 const EVALUATED_BYTES: u64 = 4 << 20;
@@ -28,10 +28,10 @@ pub(super) fn sha_of(bytes: &[u8]) -> Sha {
     std::array::from_fn(|at| b"0123456789abcdef"[usize::from(nibble(at))])
 }
 
-pub(in crate::redis) struct Script {
-    pub(in crate::redis) sha: Sha,
+pub(crate) struct Script {
+    pub(crate) sha: Sha,
     /// Only on a node with ordered databases, whose primary may ask for it.
-    pub(in crate::redis) source: Option<Box<[u8]>>,
+    pub(crate) source: Option<Box<[u8]>>,
     pub(super) bytecode: Box<[u8]>,
     pub(super) shebang: Option<Shebang>,
     pub(super) incremented: IncrementedKeys,
@@ -105,7 +105,7 @@ fn bounded(bytes: u64) -> BoundedScripts {
     Cache::with_options(options, ScriptWeigher, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
 
-pub(in crate::redis) struct ScriptCache {
+pub(crate) struct ScriptCache {
     loaded: BoundedScripts,
     evaluated: BoundedScripts,
 }
@@ -118,7 +118,7 @@ impl Default for ScriptCache {
 
 impl ScriptCache {
     /// Takes the digits in any letter case.
-    pub(in crate::redis) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
+    pub(crate) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
         let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
         // In this order, a script that another thread is just moving is found.
         self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
@@ -142,16 +142,16 @@ impl ScriptCache {
         self.evaluated.remove(&script.sha);
     }
 
-    pub(in crate::redis) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.loaded.clear();
         self.evaluated.clear();
     }
 
-    pub(in crate::redis) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.loaded.len() + self.evaluated.len()
     }
 
-    pub(in crate::redis) fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.loaded.weight() + self.evaluated.weight()
     }
 }

@@ -3,10 +3,10 @@
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
-use crate::redis::element_list::{ElementList, ElementPart, Grouping};
-use crate::redis::error::CommandError;
-use crate::redis::numbers::double_text;
-use crate::redis::reply::{Reply, ReplyBuffer, Resp};
+use crate::element_list::{ElementList, ElementPart, Grouping};
+use crate::error::CommandError;
+use crate::numbers::double_text;
+use crate::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
 const MAX_DEPTH: usize = 128;

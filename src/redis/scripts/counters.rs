@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::iter::Take;
 
-use crate::redis::call::Call;
-use crate::redis::error::Result;
-use crate::redis::framing::Words;
-use crate::types::key_name::stored_key;
-use crate::types::{Item, ShownValue};
+use causeway_protocol::types::key_name::stored_key;
+use causeway_protocol::types::{Item, ShownValue};
+
+use crate::call::Call;
+use crate::error::Result;
+use crate::framing::Words;
 
 /// Those of the first 64 `KEYS` that a script increments, as bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use mlua::{Function, Lua, LuaString, Result, Table, Value};
 
 use super::cache::{Script, Sha, sha_of};
 use super::{libraries, steps};
-use crate::redis::commands::REDIS_VERSION;
+use crate::commands::REDIS_VERSION;
 
 /// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
 const MAX_IDLE_BYTES: usize = 2 << 20;

@@ -6,11 +6,11 @@ use super::cache::{Script, sha_of};
 use super::compiler::MAX_SOURCE_BYTES;
 use super::limits::StopReason;
 use super::run::past_limit;
-use crate::redis::ServerState;
-use crate::redis::call::Call;
-use crate::redis::error::{Need, Result, over_limit};
-use crate::redis::limits::FIXED;
-use crate::redis::turn::TurnPermits;
+use crate::ServerState;
+use crate::call::Call;
+use crate::error::{Need, Result, over_limit};
+use crate::limits::FIXED;
+use crate::turn::TurnPermits;
 
 /// A longer script needs a long turn to be compiled.
 const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
@@ -18,7 +18,7 @@ const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
 const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 
 /// Returns the script with this text. The cache keeps it while it has room.
-pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", FIXED));
     }
@@ -42,14 +42,14 @@ pub(in crate::redis) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> 
 }
 
 /// Returns the script with this text. No script of `EVAL` displaces it.
-pub(in crate::redis) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+pub(crate) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     let script = load(call, source)?;
     call.server.scripts.cache.pin(&script);
     Ok(script)
 }
 
 /// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
-pub(in crate::redis) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
+pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
     if source.len() > MAX_SOURCE_BYTES {
         return;
     }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use causeway_node::Growth;
 use mlua::{Lua, MultiValue, Table, Value};
 
 use super::cache::Script;
@@ -9,16 +10,15 @@ use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
-use crate::node::Growth;
-use crate::redis::call::Call;
-use crate::redis::commands::{self, Flag};
-use crate::redis::error::{CommandError, Need, Reach, Result, error, over_limit, refusal, within};
-use crate::redis::framing::RawCommand;
-use crate::redis::limits::RESULT_SETTING;
-use crate::redis::reply::{Reply, Resp};
+use crate::call::Call;
+use crate::commands::{self, Flag};
+use crate::error::{CommandError, Need, Reach, Result, error, over_limit, refusal, within};
+use crate::framing::RawCommand;
+use crate::limits::RESULT_SETTING;
+use crate::reply::{Reply, Resp};
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
-pub(in crate::redis) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
+pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
     if script.shebang.is_some_and(|shebang| shebang.writes) {
         if is_read_only {
             return Err(error("Can not execute a script with write flag using *_ro command."));

@@ -3,20 +3,19 @@
 use std::sync::{OnceLock, mpsc};
 use std::thread;
 
+use causeway_node::TRANSACTION_STACK_BYTES;
+use causeway_util::background::PanicGuard;
 use tokio::sync::oneshot;
-
-use crate::background::PanicGuard;
-use crate::node::TRANSACTION_STACK_BYTES;
 
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Starts with its first job, and ends when it is dropped. Each connection has at most one job in the queue.
 #[derive(Default)]
-pub(in crate::redis) struct ScriptThread(OnceLock<mpsc::Sender<Job>>);
+pub(crate) struct ScriptThread(OnceLock<mpsc::Sender<Job>>);
 
 impl ScriptThread {
     /// Returns `None` if the thread could not start, or has panicked.
-    pub(in crate::redis) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (done, outcome) = oneshot::channel();
         self.0.get_or_init(start).send(Box::new(move || drop(done.send(job())))).ok()?;
         outcome.await.ok()

@@ -6,7 +6,7 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::encode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
-use crate::redis::framing::{Parser, Request, SizeLimit};
+use crate::framing::{Parser, Request, SizeLimit};
 
 const MAX_BYTES: usize = 1 << 10;
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use causeway_protocol::causality::{Dot, Hlc, NodeId, WallMs};
+use causeway_protocol::replica::{Append, Checkpoint, KeyStates, Op};
+use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, Removal, Siblings, Ttl, Value};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 use super::{DiskOptions, OnDisk, Storage, origin, update};
-use crate::causality::{Dot, Hlc, NodeId, WallMs};
-use crate::replica::{Append, Checkpoint, KeyStates, Op};
-use crate::storage::{BatchLimit, StoredOp};
-use crate::types::{Entry, Expiry, Key, LegacyValue, Removal, Siblings, Ttl, Value};
+use crate::{BatchLimit, StoredOp};
 
 const KEYS: [&str; 4] = ["a", "a/b", "b", "é"];
 

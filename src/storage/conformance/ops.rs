@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::replica::KeyedOps;
+
 use super::{ALL, BatchLimit, DiskOptions, DiskStorage, Log, OnDisk, Storage, StoredOp, origin, range, stored};
-use crate::replica::KeyedOps;
 
 pub(super) fn ops_come_in_order_of_position(options: DiskOptions) {
     let subject = OnDisk::with(options);

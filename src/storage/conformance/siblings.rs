@@ -1,9 +1,10 @@
 //! Siblings of a key: their order, and that their values are complete.
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format;
+use causeway_protocol::replica::KeyStates;
+
 use super::{ALL, DiskOptions, Log, OnDisk, Storage, origin, values};
-use crate::causality::Dot;
-use crate::format;
-use crate::replica::KeyStates;
 
 pub(super) fn siblings_keep_their_order_of_arrival(options: DiskOptions) {
     let subject = OnDisk::with(options);

@@ -5,6 +5,9 @@ mod world;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use causeway_protocol::format;
+use causeway_protocol::replica::{Append, InstalledState, KeyStates, LEAP, Totals};
+use causeway_protocol::types::Address;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
@@ -14,9 +17,6 @@ use super::{
     ALL, Ancestry, BatchLimit, Checkpoint, DiskOptions, DiskStorage, Dot, Entry, Hlc, Incarnation, Key, KeyChunk,
     MergeBase, OnDisk, Op, Origin, PeerState, Siblings, Storage, origin, range, values,
 };
-use crate::format;
-use crate::replica::{Append, InstalledState, KeyStates, LEAP, Totals};
-use crate::types::Address;
 
 const KEYS: [&str; 6] = ["a", "a/b", "b", "c", "é", "z"];
 

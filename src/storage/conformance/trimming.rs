@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::Hlc;
+
 use super::{
     ALL, Checkpoint, DiskOptions, DiskStorage, Log, LogSection, LogSize, OnDisk, Storage, StoredOp, VersionVector,
     origin, range, stored,
 };
-use crate::causality::Hlc;
 
 /// Trims until the store has dropped all that it may. It may have to flush keys first, which happens in the background.
 pub(super) fn trim(store: &DiskStorage, through: u64, held: u64) -> VersionVector {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::causality::{Ancestry, VersionVector};
+use causeway_protocol::format::base::Base;
+use causeway_protocol::replica::{Append, Checkpoint, InstalledState};
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
@@ -11,11 +14,8 @@ use super::rebuild::state_transfer::StateBuilder;
 use super::values::value_file_gc::ValueFileGc;
 use super::values::value_files::{self, NewPointers};
 use super::{DiskOptions, record};
-use crate::causality::{Ancestry, VersionVector};
-use crate::format::base::Base;
-use crate::replica::{Append, Checkpoint, InstalledState};
-use crate::storage::oplog::{Appender, OpLog};
-use crate::storage::{CommitBatch, StorageError};
+use crate::oplog::{Appender, OpLog};
+use crate::{CommitBatch, StorageError};
 
 /// If trims are too slow to free value files, a commit reads so many bytes of them for each byte that it appends.
 const GC_READ_PER_BYTE: usize = 2;

@@ -27,10 +27,6 @@ mod space;
 mod tests;
 mod values;
 
-pub use indexes::census::CountedKeys;
-pub use rebuild::directory_builder::DirectoryBuilder;
-pub use rebuild::state_transfer::StateBuilder;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,7 +34,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
+use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
+pub use indexes::census::CountedKeys;
 use parking_lot::{Mutex, MutexGuard};
+pub use rebuild::directory_builder::DirectoryBuilder;
+pub use rebuild::state_transfer::StateBuilder;
 
 use self::commits::{CommitState, base};
 use self::directory::generation::{self, FileRemover, Generations, KeyStore};
@@ -56,9 +58,6 @@ use super::{
     BatchLimit, CommitBatch, DiskSpace, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError, PeerState,
     Snapshot, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
 };
-use crate::causality::VersionVector;
-use crate::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use crate::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 
 const STORE: &str = "store";
 /// The store's name while it is being created.

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
+use causeway_protocol::format;
+use causeway_protocol::format::op::MAX_KEY_BYTES;
+use causeway_protocol::types::{CollectionType, Removal};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
-use crate::format;
-use crate::format::op::MAX_KEY_BYTES;
-use crate::storage::StorageError;
-use crate::types::{CollectionType, Removal};
+use crate::StorageError;
 
 /// Every kind of record, in the order of their keys. A key is a [tag](Self::tag), then the fields; numbers are big endian.
 #[derive(Clone, Copy, Debug)]

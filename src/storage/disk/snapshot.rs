@@ -4,6 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use causeway_protocol::causality::{Dot, VersionVector};
+use causeway_protocol::format;
+use causeway_protocol::replica::Checkpoint;
+use causeway_protocol::types::{
+    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
+    Removal, ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
+};
 
 use super::caches::empty_ranges::Listing;
 use super::caches::small::{SMALL_RECORDS, SmallCollection};
@@ -14,14 +21,7 @@ use super::indexes::removal_key;
 use super::record::{RecordKey, RecordRange};
 use super::values::out_of_line;
 use super::values::pages::PagedValue;
-use crate::causality::{Dot, VersionVector};
-use crate::format;
-use crate::replica::Checkpoint;
-use crate::storage::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
-use crate::types::{
-    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
-    Removal, ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
-};
+use crate::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
 
 #[derive(Clone)]
 pub(crate) struct DiskSnapshot {

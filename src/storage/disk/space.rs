@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::types::MinProtocol;
+
 use super::DiskStorage;
 use super::commits::{CommitState, base};
 use super::elements::gc::SweepStep;
-use crate::causality::VersionVector;
-use crate::storage::StorageError;
-use crate::types::MinProtocol;
+use crate::StorageError;
 
 impl DiskStorage {
-    /// Whether a [trim](crate::storage::Storage::trim) would free space even if no section of the log can be dropped.
+    /// Whether a [trim](crate::Storage::trim) would free space even if no section of the log can be dropped.
     pub fn has_garbage(&self) -> bool {
         let published = self.shared.published.load();
         let engine = published.engine();

@@ -7,19 +7,19 @@ use super::broken;
 use super::opening::open_segment;
 use super::record::LogRecord;
 use super::segment::{RecordStep, RecordWalk};
-use crate::storage::StorageError;
+use crate::StorageError;
 
-pub(in crate::storage) struct LogFileReader(RecordWalk);
+pub(crate) struct LogFileReader(RecordWalk);
 
 impl LogFileReader {
     /// `first` is the position of the file's first op.
-    pub(in crate::storage) fn open(path: &Path, first: u64) -> Result<Self, StorageError> {
+    pub(crate) fn open(path: &Path, first: u64) -> Result<Self, StorageError> {
         let segment = Arc::new(open_segment(path, first)?);
         Ok(Self(segment.walk(segment.start, segment.file_bytes().map_err(StorageError::File)?)))
     }
 
     /// Passes the `format::op` bytes of the next op to `read`. Returns `None` at the end of the file.
-    pub(in crate::storage) fn next_op<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
+    pub(crate) fn next_op<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
         loop {
             match self.0.step().map_err(StorageError::File)? {
                 RecordStep::Record(_, LogRecord::Op { bytes, .. }) => return Ok(Some(read(bytes))),

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::causality::{Dot, Origin, VersionVector};
-use crate::replica::OpRange;
-use crate::storage::{LogSize, StorageError};
+use causeway_protocol::causality::{Dot, Origin, VersionVector};
+use causeway_protocol::replica::OpRange;
+
+use crate::{LogSize, StorageError};
 
 /// Larger blocks make the index smaller, and the way from an anchor to an op longer.
 const BLOCK_BYTES: u64 = 64 << 10;

@@ -36,9 +36,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub(super) use self::file_reader::LogFileReader;
+use causeway_protocol::causality::{Dot, Hlc, VersionVector};
+use causeway_protocol::format::FormatError;
+use causeway_protocol::format::base::Base;
+use causeway_protocol::replica::Checkpoint;
 use parking_lot::{RwLock, RwLockReadGuard};
 
+pub(super) use self::file_reader::LogFileReader;
 use self::index::{LogIndex, LogPlace};
 pub(super) use self::opening::open;
 pub(super) use self::record::CommitRecord;
@@ -48,10 +52,6 @@ use self::tail::LogTail;
 use super::damage::DamageCount;
 use super::files::{self, FileResult};
 use super::{LogSize, StorageError, StoredOp};
-use crate::causality::{Dot, Hlc, VersionVector};
-use crate::format::FormatError;
-use crate::format::base::Base;
-use crate::replica::Checkpoint;
 
 /// How far files are filled with zeros ahead of the last commit.
 const PREALLOCATE_BYTES: u64 = 1 << 20;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use causeway_protocol::format;
 use parking_lot::RwLock;
 
 use super::index::{LogIndex, LogPlace};
@@ -15,14 +16,13 @@ use super::segment::{self, RecordStep, Segment};
 use super::summary::{self, SegmentSummary};
 use super::tail::LogTail;
 use super::{Appender, Committed, CommittedSegment, OpLog, broken, unreadable};
-use crate::format;
-use crate::storage::StorageError;
-use crate::storage::damage::DamageCount;
-use crate::storage::files::{self, FileResult};
+use crate::StorageError;
+use crate::damage::DamageCount;
+use crate::files::{self, FileResult};
 
 /// Opens a log whose segments get about `segment_bytes`, and keeps about `tail_bytes` of its newest ops in memory.
 /// After an error, the log has the same ops as before.
-pub(in crate::storage) fn open(
+pub(crate) fn open(
     directory: &Path,
     segment_bytes: u64,
     tail_bytes: usize,

@@ -7,20 +7,20 @@ use std::io;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use causeway_protocol::causality::{Dot, Origin};
+use causeway_protocol::format;
+use causeway_protocol::replica::OpRange;
 
 use super::index::{self, Anchor, LogPlace};
 use super::large_records::LARGE_RECORD_BYTES;
 use super::record::{self, LogRecord, SumBytes};
 use super::segment::{RecordStep, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
-use crate::causality::{Dot, Origin};
-use crate::format;
-use crate::replica::OpRange;
-use crate::storage::{BatchLimit, BatchRoom, StorageError, StoredOp};
+use crate::{BatchLimit, BatchRoom, StorageError, StoredOp};
 
 impl OpLog {
     /// Returns the ops of these ranges that the log has, as many as fit.
-    pub(in crate::storage) fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
+    pub(crate) fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
         let committed = self.read_committed();
         let wanted: Vec<OpRange> = ranges.iter().filter_map(|range| committed.index.clip(range)).collect();
@@ -33,27 +33,19 @@ impl OpLog {
         Ok(batch.ops)
     }
 
-    pub(in crate::storage) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
+    pub(crate) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
         self.read_committed().tail.has(ranges)
     }
 
     /// Returns the ops after a position, as many as fit.
-    pub(in crate::storage) fn ops_after(
-        &self,
-        position: u64,
-        limit: BatchLimit,
-    ) -> Result<Vec<StoredOp>, StorageError> {
+    pub(crate) fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let start = self.read_committed().start();
         self.retained_ops_after(position.max(start), limit)
     }
 
     /// Like [`ops_after`](Self::ops_after), but also returns ops before the start of the log. A gap ends a batch, and
     /// the next batch continues after it.
-    pub(in crate::storage) fn retained_ops_after(
-        &self,
-        position: u64,
-        limit: BatchLimit,
-    ) -> Result<Vec<StoredOp>, StorageError> {
+    pub(crate) fn retained_ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
         let walk = {
             let committed = self.read_committed();
@@ -87,7 +79,7 @@ impl OpLog {
     }
 
     /// The bytes of the ops of these ranges that the log has.
-    pub(in crate::storage) fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
+    pub(crate) fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
         let mut bytes = 0;
         for range in ranges {
             let (first, behind) = {

@@ -4,10 +4,11 @@
 //! checksum covers length, kind and payload, and starts from the segment's salt. The salt is random, so nothing that a
 //! client writes can look like a record.
 
-use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
-use crate::replica::Totals;
-use crate::storage::{EntrySum, StoredOp};
-use crate::types::{Decimal, Number};
+use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
+use causeway_protocol::replica::Totals;
+use causeway_protocol::types::{Decimal, Number};
+
+use crate::{EntrySum, StoredOp};
 
 /// The bytes of length and checksum.
 pub(super) const HEADER_BYTES: usize = 8;
@@ -38,15 +39,15 @@ pub(super) enum LogRecord<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) struct CommitRecord {
+pub(crate) struct CommitRecord {
     /// Where in the segment its first op is.
     pub(super) start: u64,
     /// The position of its last op.
-    pub(in crate::storage) position: u64,
+    pub(crate) position: u64,
     /// The highest clock reading after it.
-    pub(in crate::storage) hlc: Hlc,
+    pub(crate) hlc: Hlc,
     /// The counts after it.
-    pub(in crate::storage) totals: Totals,
+    pub(crate) totals: Totals,
 }
 
 /// Writes the record of an op, up to the op's bytes.
@@ -97,7 +98,7 @@ pub(super) fn write_commit(buffer: &mut Vec<u8>, salt: u32, commit: &CommitRecor
     });
 }
 
-/// Writes a record without the [frame](crate::format::frame) at its end, if it has one.
+/// Writes a record without the [frame](causeway_protocol::format::frame) at its end, if it has one.
 fn write(buffer: &mut Vec<u8>, salt: u32, frame: &[u8], body: impl FnOnce(&mut Vec<u8>)) {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_BYTES]);

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use causeway_protocol::format::base::{self, Base};
 
 use super::large_records::{LARGE_RECORD_BYTES, LargeRecords};
 use super::record::{self, LogRecord};
-use crate::format::base::{self, Base};
-use crate::storage::files::{self, FileResult};
+use crate::files::{self, FileResult};
 
 /// The start of a segment with a base.
 const MAGIC: &[u8; 16] = b"causeway oplog 2";

@@ -4,11 +4,12 @@
 use std::fs;
 use std::io;
 
+use causeway_protocol::causality::{Incarnation, NodeId, Origin};
+use causeway_protocol::format::frame;
+
 use super::index::{Anchor, LogIndex, LogPlace, OriginIndex};
 use super::segment::Segment;
-use crate::causality::{Incarnation, NodeId, Origin};
-use crate::format::frame;
-use crate::storage::files::FileResult;
+use crate::files::FileResult;
 
 /// Version 1 had anchors without positions.
 const VERSION: u8 = 2;

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::causality::{Dot, Origin};
-use crate::replica::OpRange;
-use crate::storage::StoredOp;
+use causeway_protocol::causality::{Dot, Origin};
+use causeway_protocol::replica::OpRange;
+
+use crate::StoredOp;
 
 /// The memory that an op takes besides its bytes.
 const OP_BYTES: usize = 120;

@@ -3,17 +3,17 @@
 
 use std::fs;
 
+use causeway_protocol::causality::{Hlc, Origin};
+use causeway_protocol::format;
+use causeway_protocol::replica::{Op, OpRange};
+use causeway_protocol::types::Entry;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
-use crate::causality::{Hlc, Origin};
-use crate::format;
-use crate::replica::{Op, OpRange};
-use crate::storage::BatchLimit;
-use crate::storage::conformance::{ALL, origin, range};
-use crate::storage::damage::DamageCount;
-use crate::types::Entry;
+use crate::BatchLimit;
+use crate::conformance::{ALL, origin, range};
+use crate::damage::DamageCount;
 
 /// A log in a directory, and all ops that were appended to it.
 struct Subject {

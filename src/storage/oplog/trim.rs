@@ -8,22 +8,22 @@ use std::sync::Arc;
 
 use super::segment::Segment;
 use super::{Committed, OpLog};
-use crate::storage::{LogSection, StorageError};
+use crate::{LogSection, StorageError};
 
 impl OpLog {
     /// The sections that can be dropped, oldest first.
-    pub(in crate::storage) fn sections(&self) -> Vec<LogSection> {
+    pub(crate) fn sections(&self) -> Vec<LogSection> {
         self.read_committed().sections().into_iter().map(|(section, _)| section).collect()
     }
 
     /// Returns the bytes of the commits in the segment that is appended to.
-    pub(in crate::storage) fn open_bytes(&self) -> u64 {
+    pub(crate) fn open_bytes(&self) -> u64 {
         self.read_committed().segments.values().next_back().map_or(0, |part| part.end - part.segment.start)
     }
 
     /// Drops the sections that end at or before `through`. After an error, some of them may be gone. Call only between
     /// commits.
-    pub(in crate::storage) fn trim(&self, through: u64) -> Result<(), StorageError> {
+    pub(crate) fn trim(&self, through: u64) -> Result<(), StorageError> {
         let sections = self.read_committed().sections();
         for (_, segments) in sections.into_iter().take_while(|(section, _)| section.last <= through) {
             for segment in &segments {

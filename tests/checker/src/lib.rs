@@ -27,11 +27,10 @@ mod report;
 pub mod streams;
 pub mod values;
 
-pub use report::{MAX_VIOLATIONS, Report, Violation};
-
 use history::Event;
 use properties::{availability, bounds, convergence, durability, final_state, monotonic_reads, only_seen};
 use report::Verdict;
+pub use report::{MAX_VIOLATIONS, Report, Violation};
 
 /// Checks a complete history: everything that clients did to a cluster since it was empty.
 pub fn check(events: &[Event]) -> Report {

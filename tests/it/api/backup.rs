@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway::format::backup::{BackupPart, BackupReader, CONTENT_TYPE};
-use causeway::http::HttpOptions;
+use causeway_http::HttpOptions;
+use causeway_protocol::format::backup::{BackupPart, BackupReader, CONTENT_TYPE};
 use reqwest::Method;
 use serde_json::{Value, json};
 

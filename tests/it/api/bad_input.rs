@@ -7,16 +7,16 @@ mod raw;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use causeway::budget::Budget;
-use causeway::http::{HttpLimits, HttpOptions};
-use causeway::listen::ListenOptions;
+use cases::Case;
+use causeway_http::{HttpLimits, HttpOptions};
+use causeway_net::listen::ListenOptions;
+use causeway_util::budget::Budget;
+use raw::Answer;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::local::{DEADLINE, Node, Setup, document};
-use cases::Case;
-use raw::Answer;
 
 /// Starts a node with small limits and two keys; returns a context token of its state.
 async fn node() -> (Node, String) {

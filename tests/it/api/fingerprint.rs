@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use causeway::http::{HttpLimits, HttpOptions};
+use causeway_http::{HttpLimits, HttpOptions};
 use serde_json::{Value, json};
 
 use crate::local::{Cluster, Node, Setup};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use causeway::causality::{CausalContext, Incarnation, NodeId, Origin};
-use causeway::format::context;
+use causeway_protocol::causality::{CausalContext, Incarnation, NodeId, Origin};
+use causeway_protocol::format::context;
 use serde_json::json;
 
 use crate::local::{Cluster, DEADLINE, Node, Setup};

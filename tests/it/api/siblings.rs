@@ -2,8 +2,8 @@
 
 use std::future::pending;
 
-use causeway::http::{HttpOptions, Resolve, router};
-use causeway::listen::{ListenOptions, serve};
+use causeway_http::{HttpOptions, Resolve, router};
+use causeway_net::listen::{ListenOptions, serve};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 

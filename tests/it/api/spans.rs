@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use causeway::format;
-use causeway::observability::telemetry::{LogFormat, subscriber};
-use causeway::replica::OpRange;
-use causeway::storage::BatchLimit;
+use causeway_observability::telemetry::{LogFormat, subscriber};
+use causeway_protocol::format;
+use causeway_protocol::replica::OpRange;
+use causeway_storage::BatchLimit;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanKind, Status, TracerProvider};
 use opentelemetry_sdk::error::OTelSdkResult;
@@ -76,13 +76,13 @@ fn logged<W: Write + 'static>(spans: &Spans, writer: impl Fn() -> W + Send + Syn
 
 impl Traced {
     /// Returns the trace context that is stored with an op.
-    fn stored(&self, dot: &str) -> Option<causeway::replica::TraceContext> {
+    fn stored(&self, dot: &str) -> Option<causeway_protocol::replica::TraceContext> {
         stored(&self.node, dot)
     }
 }
 
-fn stored(node: &Node, dot: &str) -> Option<causeway::replica::TraceContext> {
-    let dot: causeway::causality::Dot = dot.parse().unwrap();
+fn stored(node: &Node, dot: &str) -> Option<causeway_protocol::replica::TraceContext> {
+    let dot: causeway_protocol::causality::Dot = dot.parse().unwrap();
     let range = OpRange { origin: dot.origin, first: dot.counter, last: dot.counter };
     let ops = node.handle.ops(&[range], BatchLimit { ops: 1, bytes: 1 << 20 }).unwrap();
     format::op::decode(&ops[0].bytes).unwrap().trace

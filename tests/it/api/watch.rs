@@ -8,11 +8,11 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway::causality::Dot;
-use causeway::format::context;
-use causeway::http::{HttpLimits, HttpOptions};
-use causeway::listen::ListenOptions;
-use causeway::storage::{BatchLimit, Storage};
+use causeway_http::{HttpLimits, HttpOptions};
+use causeway_net::listen::ListenOptions;
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format::context;
+use causeway_storage::{BatchLimit, Storage};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};

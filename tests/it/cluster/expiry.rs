@@ -5,6 +5,7 @@ pub(crate) mod clocks;
 
 use std::time::{Duration, SystemTime};
 
+use clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
 use reqwest::Method;
 use serde_json::json;
 
@@ -13,7 +14,6 @@ use crate::support::cluster::Cluster;
 use crate::support::process::Process;
 use crate::support::sse::Events;
 use crate::support::{PATIENCE, until};
-use clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
 
 const HOUR: i64 = 3_600;
 const REMOVED: &str = "causeway_expired_keys_total";

@@ -3,13 +3,12 @@
 //!
 //! `CAUSEWAY_TEST_ROUNDS` sets the number of rounds, and `CAUSEWAY_TEST_SEED` repeats the random choices.
 
-use rustix::process::Signal;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_checker::history::{NodeId, Volume, What};
+use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
 use crate::support::history::Recorder;

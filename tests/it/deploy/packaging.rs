@@ -68,9 +68,7 @@ fn bill_of_materials_lists_crates_licences_and_checksums() {
         let licence = part["licenses"][0]["expression"].as_str().unwrap();
         assert!(!licence.is_empty() && !licence.contains('/'), "{part}");
     }
-    for part in
-        crates.into_iter().filter(|part| part["name"] != "causeway-protocol" && part["name"] != "causeway-client")
-    {
+    for part in crates.into_iter().filter(|part| !part["name"].as_str().unwrap().starts_with("causeway-")) {
         let hash = part["hashes"][0]["content"].as_str().unwrap();
         assert!(lock.contains(&format!("checksum = \"{hash}\"")), "{part}");
         assert!(licences.contains(&name(part).replace(" v", " ")), "{part}");

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use causeway::format::identity;
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
+use causeway_protocol::format::identity;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};

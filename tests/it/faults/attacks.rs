@@ -20,9 +20,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
-use causeway::security::auth::{Keyring, RequestSigner, Secrets, digest};
+use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
+use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
 use serde_json::{Value, json};
+use tap::{Caught, Does, Tap};
 use tempfile::TempDir;
 
 use crate::operations::commands::ask;
@@ -30,7 +31,6 @@ use crate::support::api::{Answer, Api, send};
 use crate::support::cluster::Cluster;
 use crate::support::process::{Launch, Process};
 use crate::support::{free_ports, until};
-use tap::{Caught, Does, Tap};
 
 const SECRET: &str = "the secret of the cluster, which nobody else knows";
 const OTHER: &str = "another secret, which is just as long as the first";

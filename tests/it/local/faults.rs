@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway::causality::VersionVector;
-use causeway::replica::{Checkpoint, KeyStates, Unreadable};
-use causeway::storage::{
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
+use causeway_protocol::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
+use causeway_storage::{
     BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, MergeBase, PeerState, Snapshot, StateBuilder,
     Storage, StorageError, StoredKeys,
 };
-use causeway::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
 
 pub(crate) struct Faulty {
     inner: Box<dyn Storage>,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use causeway::format::backup::{BackupPart, BackupReader};
+use causeway_protocol::format::backup::{BackupPart, BackupReader};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

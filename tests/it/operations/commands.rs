@@ -19,7 +19,7 @@ use std::thread;
 use axum::Router;
 use axum::http::Uri;
 use axum::response::Redirect;
-use causeway::causality::Dot;
+use causeway_protocol::causality::Dot;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

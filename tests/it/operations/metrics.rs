@@ -6,12 +6,12 @@ mod scrape;
 use std::collections::{BTreeMap, BTreeSet};
 
 use reqwest::Method;
+use scrape::Scrape;
 
 use crate::redis::{self, client::Client};
 use crate::support::api::{Api, send};
 use crate::support::cluster::Cluster;
 use crate::support::until;
-use scrape::Scrape;
 
 async fn scrape(api: &Api) -> Scrape {
     let answer = api.get("/metrics").await;

@@ -3,9 +3,9 @@
 use std::future::pending;
 use std::sync::atomic::Ordering::SeqCst;
 
-use causeway::budget::Budget;
-use causeway::listen::WireProtocol;
-use causeway::redis::RedisServer;
+use causeway_net::listen::WireProtocol;
+use causeway_redis::RedisServer;
+use causeway_util::budget::Budget;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 use tokio::time::timeout;
 

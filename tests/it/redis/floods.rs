@@ -34,7 +34,7 @@ impl Flood {
 
     async fn start_with(settings: &[(&str, &str)]) -> Self {
         let _turn = TURN.lock().await;
-        causeway::listen::raise_open_files();
+        causeway_net::listen::raise_open_files();
         let node = RedisNode::start(settings).await;
         node.client().call(&format!("MSET large {} medium {}", "v".repeat(MIB), "v".repeat(1_000)));
         Self { node, _turn }
@@ -89,7 +89,7 @@ fn send_without_reading(port: u16, connections: usize, bytes: &[u8]) -> Vec<Clie
 #[ignore = "a flood"]
 async fn ten_thousand_idle_connections() {
     const CONNECTIONS: usize = 10_000;
-    assert!(causeway::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
+    assert!(causeway_net::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
     Flood::start().await.run("idle connections", CONNECTIONS * IDLE_CONNECTION_BYTES, |port| {
         let open = |_| {
             let mut client = Client::connect(port);
@@ -189,7 +189,7 @@ async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
     const READERS: usize = 10_000;
     const DEAF: usize = 100;
     let _turn = TURN.lock().await;
-    assert!(causeway::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
+    assert!(causeway_net::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
     let (cluster, ports) = super::cluster(&[]).await;
     let subscribe = |channel: String| {
         let mut client = Client::connect(ports[1]);

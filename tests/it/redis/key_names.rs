@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
+use causeway_protocol::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::json;

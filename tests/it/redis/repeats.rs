@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use causeway::budget::Budget;
-use causeway::listen::WireProtocol;
+use causeway_net::listen::WireProtocol;
+use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, duplex};

@@ -1,56 +1,12 @@
-//! The rules of the source that no compiler checks: which module may import which, what only tests may use, and how
-//! long functions and files may be. The tests read the source as text, formatted by rustfmt.
+//! The rules of the source that no compiler checks: the order of the modules within the protocol's crate, what only tests
+//! may use, and how long functions and files may be. The tests read the source as text, formatted by rustfmt.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Every top-level module, and the modules that it may import.
-const MAY_IMPORT: &[(&str, &[&str])] = &[
-    ("causality", &[]),
-    ("types", &["causality"]),
-    ("replica", &["causality", "types"]),
-    ("format", &["causality", "types", "replica"]),
-    ("roles", &["causality", "replica", "format"]),
-    ("background", &[]),
-    ("storage", &["background", "causality", "types", "replica", "format"]),
-    ("budget", &[]),
-    ("node", &["background", "budget", "causality", "types", "replica", "format", "roles", "storage"]),
-    ("backup", &["causality", "types", "replica", "format", "storage"]),
-    ("http", &["budget", "causality", "types", "replica", "format", "storage", "node", "requests", "security", "text"]),
-    (
-        "redis",
-        &[
-            "background",
-            "budget",
-            "causality",
-            "types",
-            "replica",
-            "format",
-            "storage",
-            "node",
-            "listen",
-            "requests",
-            "security",
-            "usage",
-        ],
-    ),
-    ("requests", &["replica"]),
-    ("servers", &[]),
-    ("replication", &["background", "causality", "types", "replica", "format", "storage", "node", "security"]),
-    (
-        "observability",
-        &["background", "causality", "types", "replica", "format", "storage", "node", "requests", "usage"],
-    ),
-    ("console", &[]),
-    ("listen", &["background", "security"]),
-    ("security", &["background", "text"]),
-    ("signals", &[]),
-    ("text", &[]),
-    ("usage", &[]),
-    ("config", &["causality", "types", "format", "security", "text", "observability"]),
-    ("cli", &["backup", "security", "text"]),
-];
+/// The modules of the protocol's crate. Each may import only earlier ones.
+const PROTOCOL_LAYERS: [&str; 5] = ["causality", "types", "replica", "format", "roles"];
 
 /// The layers of `types`. Each may import only earlier ones.
 const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
@@ -71,8 +27,6 @@ const MAX_INLINE_TEST_LINES: usize = 150;
 
 struct Source {
     path: PathBuf,
-    /// The top-level module, if the file is part of one.
-    module: Option<String>,
     /// Whether the whole file is test code.
     is_test: bool,
     text: String,
@@ -80,16 +34,10 @@ struct Source {
 
 impl Source {
     fn new(path: &Path, text: String) -> Self {
-        let in_package = path.strip_prefix("protocol").unwrap_or(path);
-        let parts: Vec<_> = in_package.iter().filter_map(|part| part.to_str()).collect();
-        let module = match parts[..] {
-            ["src", file] => file.strip_suffix(".rs").filter(|name| !["lib", "main"].contains(name)),
-            ["src", directory, ..] => Some(directory),
-            _ => None,
-        };
+        let parts: Vec<_> = path.iter().filter_map(|part| part.to_str()).collect();
         let is_source = parts[0] == "src" || parts.starts_with(&["clients", "rust", "src"]);
         let is_test = !is_source || parts.iter().any(|part| ["tests", "tests.rs"].contains(part));
-        Self { path: path.to_owned(), module: module.map(str::to_owned), is_test, text }
+        Self { path: path.to_owned(), is_test, text }
     }
 
     /// The lines without comments and without the tests at the end. Empty lines stay, so that line numbers are right.
@@ -116,10 +64,10 @@ fn without_comment(line: &str) -> &str {
     comment.map_or(line, |(start, _)| &line[..start]).trim_end()
 }
 
-/// All files below `protocol`, `src`, `tests`, `benches` and the Rust client.
+/// All files below `src`, `tests`, `benches` and the Rust client.
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut directories = ["protocol", "src", "tests", "benches", "clients/rust"].map(|part| root.join(part)).to_vec();
+    let mut directories = ["src", "tests", "benches", "clients/rust"].map(|part| root.join(part)).to_vec();
     let mut sources = Vec::new();
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).unwrap() {
@@ -186,18 +134,21 @@ fn imported(code: &str) -> Vec<String> {
 }
 
 fn wrong_imports(source: &Source) -> Vec<String> {
-    let (false, Some(module)) = (source.is_test, &source.module) else { return Vec::new() };
-    let Some((_, allowed)) = MAY_IMPORT.iter().find(|(name, _)| name == module) else {
-        return vec![source.problem(0, &format!("module {module} has no place in the order of imports"))];
+    let Ok(path) = source.path.strip_prefix("src/protocol") else { return Vec::new() };
+    if source.is_test || path == Path::new("lib.rs") {
+        return Vec::new();
+    }
+    let Some(own) = PROTOCOL_LAYERS.iter().position(|layer| path.starts_with(layer)) else {
+        return vec![source.problem(0, "is in no layer")];
     };
     let imports = imported(&source.code().join("\n"));
-    let wrong = imports.iter().filter(|name| *name != module && !allowed.contains(&name.as_str()));
-    wrong.map(|name| source.problem(0, &format!("{module} must not import {name}"))).collect()
+    let wrong = imports.iter().filter(|name| !PROTOCOL_LAYERS[..=own].contains(&name.as_str()));
+    wrong.map(|name| source.problem(0, &format!("must not import {name}"))).collect()
 }
 
 /// A file of `types` names other layers by `crate::types::layer`, and leaves the forms of earlier releases to `legacy`.
 fn wrong_layers(source: &Source) -> Vec<String> {
-    let Ok(path) = source.path.strip_prefix("protocol/src/types") else { return Vec::new() };
+    let Ok(path) = source.path.strip_prefix("src/protocol/types") else { return Vec::new() };
     if source.is_test || path == Path::new("mod.rs") {
         return Vec::new();
     }
@@ -283,7 +234,7 @@ fn too_long(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn imports_point_left_only() {
+fn modules_of_the_protocol_import_only_earlier_ones() {
     assert_none(sources().iter().flat_map(wrong_imports).collect());
 }
 
@@ -300,7 +251,7 @@ fn only_the_engine_imports_lsm_tree_and_lists_its_hidden_api() {
             || ["`", "::"].iter().any(|end| listed.contains(&format!("`{name}{end}")))
     };
     let mut problems = Vec::new();
-    for source in sources().iter().filter(|source| source.module.is_some()) {
+    for source in sources().iter().filter(|source| source.path.starts_with("src")) {
         if !source.path.starts_with("src/storage/disk/engine") {
             problems.extend(lines_with(source, &["lsm_tree::"]));
         }
@@ -315,7 +266,7 @@ fn only_the_engine_imports_lsm_tree_and_lists_its_hidden_api() {
 fn no_two_types_share_a_name() {
     let mut names = BTreeSet::new();
     let mut problems = Vec::new();
-    for source in sources().iter().filter(|source| !source.is_test && source.module.is_some()) {
+    for source in sources().iter().filter(|source| !source.is_test && source.path.starts_with("src")) {
         for name in source.code().into_iter().filter_map(type_name) {
             if !names.insert(name.to_owned()) {
                 problems.push(source.problem(0, &format!("another type is called {name}")));
@@ -375,19 +326,22 @@ fn every_attack_has_its_test() {
 fn planted_breaches_are_found() {
     let source = |path: &str, text: &str| Source::new(Path::new(path), text.to_owned());
     let imports = |path: &str, text: &str| wrong_imports(&source(path, text)).len();
-    assert_eq!(imports("protocol/src/replica/x.rs", "use crate::{causality::Dot,\n    storage::{A, B}, node};"), 2);
-    assert_eq!(imports("src/http/x.rs", "fn f() { crate::replication::g() }"), 1);
-    assert_eq!(imports("src/http/x.rs", "// crate::replication\nuse crate::node::NodeHandle;\nuse crate::http::y;"), 0);
-    assert_eq!(imports("src/new/mod.rs", ""), 1);
-    assert_eq!(imports("protocol/src/replica/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::storage::A;\n}"), 0);
+    assert_eq!(imports("src/protocol/replica/x.rs", "use crate::{causality::Dot,\n    format::{A, B}, roles};"), 2);
+    assert_eq!(imports("src/protocol/types/x.rs", "fn f() { crate::replica::g() }"), 1);
+    assert_eq!(
+        imports("src/protocol/types/x.rs", "// crate::replica\nuse crate::causality::Dot;\nuse crate::types::y;"),
+        0
+    );
+    assert_eq!(imports("src/protocol/new/mod.rs", ""), 1);
+    assert_eq!(imports("src/protocol/replica/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::format::A;\n}"), 0);
 
-    let layers = |text: &str| wrong_layers(&source("protocol/src/types/view/x.rs", text)).len();
+    let layers = |text: &str| wrong_layers(&source("src/protocol/types/view/x.rs", text)).len();
     assert_eq!(layers("use crate::types::record::A;\nuse super::B;\nuse crate::causality::Dot;"), 0);
     assert_eq!(layers("use crate::types::{write::A, B};\nuse super::super::C;\nLegacyValue::Clearing"), 4);
 
     let declaring = |path: &str| test_modules(&source(path, "#[cfg(test)]\npub(super) mod c;\nmod d;"));
-    assert_eq!(declaring("src/storage/mod.rs"), [PathBuf::from("src/storage/c")]);
-    assert_eq!(declaring("src/listen.rs"), [PathBuf::from("src/listen/c")]);
+    assert_eq!(declaring("src/storage/lib.rs"), [PathBuf::from("src/storage/c")]);
+    assert_eq!(declaring("src/node/waiting.rs"), [PathBuf::from("src/node/waiting/c")]);
 
     let words = |text: &str| lines_with(&source("src/x.rs", text), NOWHERE).len();
     assert_eq!(words("dbg!(x);\nlet t = todo!();"), 2);

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use causeway::causality::{self, VersionVector};
-use causeway::format::context;
 use causeway_checker::Report;
 use causeway_checker::history::{
     Call, Context, Detail, Dot, Event, Final, Key, Micros, NodeEvent, NodeId, Origin, Outcome, Refusal, Request, Shown,
     State, Value, What,
 };
+use causeway_protocol::causality::{self, VersionVector};
+use causeway_protocol::format::context;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value as Json, json};

@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use causeway::storage::OpenError;
+use causeway_storage::OpenError;
 use tokio::runtime::{Builder, Runtime};
 use tracing::Dispatch;
 use tracing::dispatcher::set_default;

@@ -13,8 +13,8 @@ use super::nested::NestedReply;
 use super::transfer::{
     ELEMENT_REPLY_BYTES, FIRST_PAGE_ELEMENTS, KeyOutcome, MAX_SCAN_COUNT, Transfer, first_error, resized,
 };
-use crate::cli::failure::CliError;
-use crate::cli::output::escaped_bytes;
+use crate::failure::CliError;
+use crate::output::escaped_bytes;
 
 #[derive(Debug)]
 enum StreamCopyError {

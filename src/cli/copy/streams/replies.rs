@@ -5,7 +5,7 @@ use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-use crate::cli::copy::nested::NestedReply;
+use crate::copy::nested::NestedReply;
 
 /// The id of an entry: its milliseconds in the upper half, and its sequence number in the lower one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

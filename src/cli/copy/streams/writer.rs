@@ -1,8 +1,8 @@
 //! The commands that build a stream at the target.
 
 use super::replies::{SourceDelivery, SourceGroup, SourceStream, StreamPage};
-use crate::cli::copy::connection::Commands;
-use crate::cli::copy::pages::{TRANSACTION_BYTES, WORD_BYTES};
+use crate::copy::connection::Commands;
+use crate::copy::pages::{TRANSACTION_BYTES, WORD_BYTES};
 
 /// Collects commands in transactions. As for the other types, each transaction sets the expiry.
 pub(super) struct StreamWriter<'a> {

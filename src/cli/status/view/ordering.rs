@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::{StatusAnswer, StatusNode, StatusReport, name};
-use crate::cli::output::{BAD, WAITING, counted, shown};
+use crate::output::{BAD, WAITING, counted, shown};
 
 const ALL_DATABASES: usize = 16;
 

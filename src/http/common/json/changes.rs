@@ -1,13 +1,13 @@
 //! The body of `PATCH /set`. All its fields are parsed into one list of changes.
 
+use causeway_protocol::types::{Add, Change, ExpiryChange, Key, Ttl, Value};
 use serde::de::{IgnoredAny, MapAccess};
 
 use super::{AnyValue, Fields, JsonFindings, JsonShape, KeyList, OneKey, distinct, no_entries, parse};
-use crate::http::common::encoding::decode_base64;
-use crate::http::common::options::HttpLimits;
-use crate::http::common::problem::{Kind, Problem, shown};
-use crate::http::common::ttl;
-use crate::types::{Add, Change, ExpiryChange, Key, Ttl, Value};
+use crate::common::encoding::decode_base64;
+use crate::common::options::HttpLimits;
+use crate::common::problem::{Kind, Problem, shown};
+use crate::common::ttl;
 
 const FIELDS: &[&str] = &["values", "base64", "add", "touch", "ttl"];
 

@@ -7,18 +7,18 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::Op;
+use causeway_protocol::types::{CollectionType, Entry, ShownValue, Value};
+use causeway_storage::{EntrySum, LogId};
 use serde::Serialize;
 
 use super::collections::{CollectionDetail, CollectionReader, CurrentCollection};
 use super::cursor::Cursor;
-use crate::causality::Dot;
-use crate::http::common::encoding::{EncodedValue, Encoding};
-use crate::http::common::problem::Problem;
-use crate::http::common::sse::{self, EventName};
-use crate::http::common::view::{time, trace_id};
-use crate::replica::Op;
-use crate::storage::{EntrySum, LogId};
-use crate::types::{CollectionType, Entry, ShownValue, Value};
+use crate::common::encoding::{EncodedValue, Encoding};
+use crate::common::problem::Problem;
+use crate::common::sse::{self, EventName};
+use crate::common::view::{time, trace_id};
 
 /// The keys that a watch reports.
 #[derive(Clone)]

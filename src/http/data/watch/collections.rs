@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::{Dot, WallMs};
-use crate::http::common::encoding::EncodedValue;
-use crate::http::common::options::HttpLimits;
-use crate::http::common::problem::Problem;
-use crate::http::common::query;
-use crate::http::common::view::ValueBudget;
-use crate::storage::Snapshot;
-use crate::types::{Collection, CollectionType, Key, ShownValue, Sibling, Value};
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::types::{Collection, CollectionType, Key, ShownValue, Sibling, Value};
+use causeway_storage::Snapshot;
+
+use crate::common::encoding::EncodedValue;
+use crate::common::options::HttpLimits;
+use crate::common::problem::Problem;
+use crate::common::query;
+use crate::common::view::ValueBudget;
 
 /// An element counts at least so many bytes for the limit, so that no event reads a very long collection.
 const MIN_ELEMENT_BYTES: usize = 16;

@@ -12,10 +12,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
 use axum::http::{HeaderMap, HeaderName};
+use causeway_protocol::causality::Dot;
+use causeway_storage::LogId;
 
-use crate::causality::Dot;
-use crate::http::common::problem::{Kind, Problem, shown};
-use crate::storage::LogId;
+use crate::common::problem::{Kind, Problem, shown};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 

@@ -7,18 +7,18 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use causeway_node::NodeHandle;
+use causeway_protocol::format;
+use causeway_protocol::replica::Op;
+use causeway_storage::{BatchLimit, LogId, StoredOp};
 use memchr::memmem;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::change::LoggedChange;
 use super::cursor::Cursor;
-use crate::format;
-use crate::http::common::blocking::blocking;
-use crate::http::common::problem::{Kind, Problem};
-use crate::node::NodeHandle;
-use crate::replica::Op;
-use crate::storage::{BatchLimit, LogId, StoredOp};
+use crate::common::blocking::blocking;
+use crate::common::problem::{Kind, Problem};
 
 /// The size of one read.
 const BATCH: BatchLimit = BatchLimit { ops: 256, bytes: 256 << 10 };
@@ -161,8 +161,9 @@ fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
+
     use super::*;
-    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
 
     fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);

@@ -4,9 +4,9 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use crate::redis::element_list::{Columns, ELEMENT_BYTES, ElementList};
-use crate::redis::error::Result;
-use crate::redis::turn::Turn;
+use crate::element_list::{Columns, ELEMENT_BYTES, ElementList};
+use crate::error::Result;
+use crate::turn::Turn;
 
 /// A pass collects at least so many elements before it drops some.
 const MIN_COLLECTED: usize = 1_024;

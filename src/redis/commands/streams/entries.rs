@@ -1,10 +1,11 @@
 //! Adding, listing and removing the entries of a stream.
 
+use causeway_protocol::types::{End, NewId, StreamId};
+
 use super::{entries_reply, exists, id_part, parse_id, range_end, range_start, take_count, take_ids};
-use crate::redis::call::Call;
-use crate::redis::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
-use crate::redis::reply::{OK, Reply};
-use crate::types::{End, NewId, StreamId};
+use crate::call::Call;
+use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
+use crate::reply::{OK, Reply};
 
 /// Redis stores so many entries in a block, and a trim with `~` takes only whole blocks.
 pub(super) const BLOCK_ENTRIES: u64 = 100;
@@ -91,7 +92,7 @@ fn parse_new_id(text: &[u8]) -> Result<NewId> {
     }
 }
 
-pub(in crate::redis::commands) fn xadd(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xadd(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let mut options = TrimOptions::default();
     let mut may_create = true;
@@ -124,7 +125,7 @@ pub(in crate::redis::commands) fn xadd(call: &mut Call) -> Result<Reply> {
     Ok(id.into())
 }
 
-pub(in crate::redis::commands) fn xtrim(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xtrim(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let mut options = TrimOptions::default();
     while let Some(word) = call.args.next() {
@@ -136,13 +137,13 @@ pub(in crate::redis::commands) fn xtrim(call: &mut Call) -> Result<Reply> {
     Ok(options.trim(call, &key)?.cast_signed().into())
 }
 
-pub(in crate::redis::commands) fn xlen(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xlen(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     Ok(call.keys.stream_length(&key)?.cast_signed().into())
 }
 
 /// `XRANGE` and `XREVRANGE`.
-pub(in crate::redis::commands) fn range(call: &mut Call, from: End) -> Result<Reply> {
+pub(in crate::commands) fn range(call: &mut Call, from: End) -> Result<Reply> {
     let key = call.key()?;
     let mut bounds = [call.bytes()?, call.bytes()?];
     if from == End::Last {
@@ -159,7 +160,7 @@ pub(in crate::redis::commands) fn range(call: &mut Call, from: End) -> Result<Re
     entries_reply(call, call.keys.entries(&key, ids, from)?.take(count))
 }
 
-pub(in crate::redis::commands) fn xdel(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xdel(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let mut deleted = 0_usize;
     if exists(call, &key)? {
@@ -170,7 +171,7 @@ pub(in crate::redis::commands) fn xdel(call: &mut Call) -> Result<Reply> {
     Ok(deleted.into())
 }
 
-pub(in crate::redis::commands) fn xsetid(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xsetid(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let id = parse_id(call.bytes()?)?;
     let mut added = None;

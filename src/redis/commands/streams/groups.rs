@@ -1,11 +1,12 @@
 //! `XGROUP`. Outside a transaction, it removes many pending entries in several ops.
 
+use causeway_protocol::types::{GroupName, GroupStart, KeyCause, StreamId};
+
 use super::{exists, group_of_stream, help, misused_subcommand, parse_bound, parse_id, part_records};
-use crate::redis::call::{Call, Unfinished};
-use crate::redis::commands::server::subcommand_error;
-use crate::redis::error::{Result, coded, error};
-use crate::redis::reply::{OK, Reply};
-use crate::types::{GroupName, GroupStart, KeyCause, StreamId};
+use crate::call::{Call, Unfinished};
+use crate::commands::server::subcommand_error;
+use crate::error::{Result, coded, error};
+use crate::reply::{OK, Reply};
 
 #[derive(Default)]
 struct StartOptions {
@@ -30,7 +31,7 @@ impl StartOptions {
     }
 }
 
-pub(in crate::redis::commands) fn xgroup(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xgroup(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     let action = &subcommand.to_ascii_lowercase()[..];
     let arguments = call.args.len();

@@ -1,21 +1,22 @@
 //! `XINFO`.
 
+use causeway_protocol::types::{ConsumerGroup, End, GroupLag, GroupName, KeyspaceError, StreamId, StreamSummary};
+
 use super::entries::BLOCK_ENTRIES;
 use super::pending::{PendingCounts, idle_ms};
 use super::{entries_reply, exists, group_of_stream, help, misused_subcommand};
-use crate::redis::call::Call;
-use crate::redis::commands::server::subcommand_error;
-use crate::redis::element_list::ReplySize;
-use crate::redis::error::{NO_SUCH_KEY, Result};
-use crate::redis::reply::Reply;
-use crate::types::{ConsumerGroup, End, GroupLag, GroupName, KeyspaceError, StreamId, StreamSummary};
+use crate::call::Call;
+use crate::commands::server::subcommand_error;
+use crate::element_list::ReplySize;
+use crate::error::{NO_SUCH_KEY, Result};
+use crate::reply::Reply;
 
 /// `FULL` lists so many entries, unless the client names a count.
 const DEFAULT_COUNT: usize = 10;
 
 type InfoFields = Vec<(&'static str, Reply)>;
 
-pub(in crate::redis::commands) fn xinfo(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xinfo(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     let topic = &subcommand.to_ascii_lowercase()[..];
     match (topic, call.args.len()) {

@@ -9,13 +9,14 @@ pub(super) mod reads;
 
 use std::borrow::Cow;
 
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList};
-use crate::redis::error::{CommandError, Result, error, shown};
-use crate::redis::reply::Reply;
-use crate::types::CollectionType::Stream;
-use crate::types::key_name::name_of;
-use crate::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
+use causeway_protocol::types::CollectionType::Stream;
+use causeway_protocol::types::key_name::name_of;
+use causeway_protocol::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
+
+use crate::call::Call;
+use crate::element_list::{Columns, ElementList};
+use crate::error::{CommandError, Result, error, shown};
+use crate::reply::Reply;
 
 const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use causeway_protocol::types::{GroupName, PendingEntry, StreamId};
+
 use super::{group_of_key, parse_id, range_end, range_start, take_count, take_ids};
-use crate::redis::call::Call;
-use crate::redis::element_list::{Columns, ElementList, ReplySize};
-use crate::redis::error::{Result, SYNTAX, error, shown};
-use crate::redis::numbers::integer;
-use crate::redis::reply::Reply;
-use crate::types::{GroupName, PendingEntry, StreamId};
+use crate::call::Call;
+use crate::element_list::{Columns, ElementList, ReplySize};
+use crate::error::{Result, SYNTAX, error, shown};
+use crate::numbers::integer;
+use crate::reply::Reply;
 
 /// As in Redis, `XAUTOCLAIM` looks at so many pending entries for each that it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
@@ -19,7 +20,7 @@ pub(super) fn idle_ms(call: &Call, since_ms: u64) -> i64 {
     call.keys.now().0.saturating_sub(since_ms).cast_signed()
 }
 
-pub(in crate::redis::commands) fn xack(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xack(call: &mut Call) -> Result<Reply> {
     let at = GroupName { key: &call.key()?, name: call.bytes()? };
     let mut acknowledged = 0_usize;
     if call.keys.group(at)?.is_some() {
@@ -30,7 +31,7 @@ pub(in crate::redis::commands) fn xack(call: &mut Call) -> Result<Reply> {
     Ok(acknowledged.into())
 }
 
-pub(in crate::redis::commands) fn xpending(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xpending(call: &mut Call) -> Result<Reply> {
     let at = GroupName { key: &call.key()?, name: call.bytes()? };
     match call.args.len() {
         0 => return summary(call, at),
@@ -165,7 +166,7 @@ impl<'a> EntryClaim<'a> {
     }
 }
 
-pub(in crate::redis::commands) fn xclaim(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xclaim(call: &mut Call) -> Result<Reply> {
     let at = GroupName { key: &call.key()?, name: call.bytes()? };
     group_of_key(call, at, "")?;
     let mut claim = EntryClaim::take(call, at)?;
@@ -197,7 +198,7 @@ pub(in crate::redis::commands) fn xclaim(call: &mut Call) -> Result<Reply> {
     Ok(claim.into_reply())
 }
 
-pub(in crate::redis::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
     let at = GroupName { key: &call.key()?, name: call.bytes()? };
     let mut claim = EntryClaim::take(call, at)?;
     let start = range_start(call.bytes()?)?;

@@ -1,19 +1,20 @@
-//! `XREAD` and `XREADGROUP`. If they find nothing, they may wait like a [blocking pop](crate::redis::commands::blocking).
+//! `XREAD` and `XREADGROUP`. If they find nothing, they may wait like a [blocking pop](crate::commands::blocking).
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::Awaited;
+use causeway_protocol::types::CollectionType::Stream;
+use causeway_protocol::types::key_name::name_of;
+use causeway_protocol::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
+
 use super::{exists, group_of_key, no_group, parse_id, part_records, take_count};
-use crate::node::Awaited;
-use crate::redis::call::{Call, Unfinished};
-use crate::redis::commands::blocking::{self, BlockedPop};
-use crate::redis::element_list::{Columns, ElementList};
-use crate::redis::error::{Result, SYNTAX, coded, error};
-use crate::redis::reply::{Reply, Resp};
-use crate::types::CollectionType::Stream;
-use crate::types::key_name::name_of;
-use crate::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
+use crate::call::{Call, Unfinished};
+use crate::commands::blocking::{self, BlockedPop};
+use crate::element_list::{Columns, ElementList};
+use crate::error::{Result, SYNTAX, coded, error};
+use crate::reply::{Reply, Resp};
 
 /// As in Redis, a client that has waited gets at most so many entries, unless it names a count.
 const COUNT_AFTER_WAIT: usize = 1_000;
@@ -101,7 +102,7 @@ fn is_stream(call: &Call, key: &str) -> Result<bool> {
     Ok(call.keys.outline(key)?.is_some_and(|outline| outline.data_type == DataType::Collection(Stream)))
 }
 
-pub(in crate::redis::commands) fn xread(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
     let read = StreamRead::take(call, false)?;
     let ids = match &read.blocked {
         Some(blocked) => blocked.last_ids.clone(),
@@ -137,7 +138,7 @@ fn take_last_id(call: &mut Call, key: &str) -> Result<StreamId> {
     }
 }
 
-pub(in crate::redis::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
+pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
     let read = StreamRead::take(call, true)?;
     let name = read.group.ok_or(error("Missing GROUP option for XREADGROUP"))?;
     let starts =

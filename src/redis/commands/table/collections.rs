@@ -1,20 +1,21 @@
 //! The rows of the commands for collections.
 
-use crate::redis::commands::Access::{Read, Scan, Update, Write};
-use crate::redis::commands::Flag::Alone;
-use crate::redis::commands::Group::{Hashes, Lists, Sets, SortedSets, Streams};
-use crate::redis::commands::combinations::Output;
-use crate::redis::commands::key_positions::KeyPositions::{
+use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
+use causeway_protocol::types::End::{First, Last};
+use causeway_protocol::types::KeyCause;
+
+use crate::commands::Access::{Read, Scan, Update, Write};
+use crate::commands::Flag::Alone;
+use crate::commands::Group::{Hashes, Lists, Sets, SortedSets, Streams};
+use crate::commands::combinations::Output;
+use crate::commands::key_positions::KeyPositions::{
     AfterStreams, AllButLast, AllKeys, Counted, KeyAndCounted, NoKeys, OneKey, TwoKeys,
 };
-use crate::redis::commands::sets::SetOperation::{Difference, Intersection, Union};
-use crate::redis::commands::sorted_sets::RangeBy;
-use crate::redis::commands::{
+use crate::commands::sets::SetOperation::{Difference, Intersection, Union};
+use crate::commands::sorted_sets::RangeBy;
+use crate::commands::{
     CommandSpec, combinations, command, elements, hashes, lists, ordered, random, sets, sorted_sets, streams,
 };
-use crate::types::CollectionType::{Hash, List, Set, SortedSet};
-use crate::types::End::{First, Last};
-use crate::types::KeyCause;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[CommandSpec] = &[

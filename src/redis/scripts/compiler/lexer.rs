@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use memchr::{memchr, memchr_iter, memmem};
 
 use super::Result;
-use crate::redis::scripts::decimal;
+use crate::scripts::decimal;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LexemeKind {

@@ -19,7 +19,7 @@ use self::native::MAX_VALUES;
 use self::stack::create_library;
 use super::compiler::{MAX_SOURCE_BYTES, compile_chunk, expected_time};
 use super::limits;
-use crate::redis::error::shown;
+use crate::error::shown;
 
 /// The name in the registry of the table with all that the libraries in Lua remember during a script.
 const STATE: &str = "library state";

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use super::stack::{CallStack, Result, StackTable, StackValue};
-use crate::redis::scripts::decimal::{self, LUA_DIGITS};
-use crate::redis::scripts::limits::{self, StopReason};
+use crate::scripts::decimal::{self, LUA_DIGITS};
+use crate::scripts::limits::{self, StopReason};
 
 /// How many values a function of Lua 5.1's library can have on its stack.
 pub(super) const MAX_VALUES: usize = 8_000;

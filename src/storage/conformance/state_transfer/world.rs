@@ -8,7 +8,7 @@ use super::super::{ALL, DiskOptions, MergeBase, OnDisk, VersionVector, range};
 use super::{
     Append, Checkpoint, InstalledState, KEYS, KeyStates, LEAP, Node, Origin, Storage, commit, content, format,
 };
-use crate::storage::{DiskStorage, StateBuilder, StorageError};
+use crate::{DiskStorage, StateBuilder, StorageError};
 
 /// A step of one node or of both.
 #[derive(Clone, Debug)]

@@ -13,10 +13,9 @@ use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::WallMs;
 pub(crate) use hidden::ShownListing;
 use parking_lot::Mutex;
-
-use crate::causality::WallMs;
 
 /// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);

@@ -10,12 +10,11 @@
 
 use std::hash::BuildHasher;
 
+use causeway_protocol::types::{Key, Sibling, Siblings};
 use foldhash::quality::RandomState;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
-
-use crate::types::{Key, Sibling, Siblings};
 
 /// With the default settings, a shard has room for the largest value.
 const SHARDS: u64 = 32;
@@ -101,8 +100,9 @@ impl<V: Cached> HotKeyCache<V> {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
+
     use super::*;
-    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
 
     fn written_at(position: u64) -> Siblings {
         let dot = Origin::new(NodeId(0), Incarnation(1)).dot(position);

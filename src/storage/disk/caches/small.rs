@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use causeway_protocol::types::{Name, Siblings};
+
 use super::hot_keys::Cached;
-use crate::storage::StorageError;
-use crate::types::{Name, Siblings};
+use crate::StorageError;
 
 /// A collection is cached whole if it has at most so many records, of so many bytes in all. Starting a read of a range takes
 /// as long as reading dozens of records.

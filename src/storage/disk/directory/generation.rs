@@ -13,17 +13,17 @@ use std::thread::{self, JoinHandle};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::LockedDirectory;
-use crate::storage::StorageError;
-use crate::storage::damage::{DamageCount, DamageTracker};
-use crate::storage::disk::DiskOptions;
-use crate::storage::disk::caches::empty_ranges::EmptyRanges;
-use crate::storage::disk::caches::hot_keys::HotKeyCache;
-use crate::storage::disk::caches::small::SmallCollection;
-use crate::storage::disk::engine::Engine;
-use crate::storage::disk::engine::strays::HiddenStrays;
-use crate::storage::disk::indexes::StaleRemovals;
-use crate::storage::disk::values::pages::PageCache;
-use crate::storage::files::{self, FileResult};
+use crate::StorageError;
+use crate::damage::{DamageCount, DamageTracker};
+use crate::disk::DiskOptions;
+use crate::disk::caches::empty_ranges::EmptyRanges;
+use crate::disk::caches::hot_keys::HotKeyCache;
+use crate::disk::caches::small::SmallCollection;
+use crate::disk::engine::Engine;
+use crate::disk::engine::strays::HiddenStrays;
+use crate::disk::indexes::StaleRemovals;
+use crate::disk::values::pages::PageCache;
+use crate::files::{self, FileResult};
 
 /// The directory of the first generation.
 pub(crate) const KEYS: &str = "keys";
@@ -58,7 +58,7 @@ pub(crate) struct Generations {
     pub(crate) directory: Arc<LockedDirectory>,
     pub(crate) options: DiskOptions,
     pub(crate) remover: Arc<FileRemover>,
-    pub(in crate::storage) found: DamageCount,
+    pub(crate) found: DamageCount,
 }
 
 impl Generations {

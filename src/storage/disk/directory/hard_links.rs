@@ -1,4 +1,4 @@
-//! Tests whether a file system has hard links that [value files](crate::storage::disk::values::value_files) can use. FUSE file systems such as bindfs
+//! Tests whether a file system has hard links that [value files](crate::disk::values::value_files) can use. FUSE file systems such as bindfs
 //! and mergerfs cache the length and the content of each name apart, so a reader of one name misses what the log appends
 //! under the other.
 
@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::storage::files::{self, FileResult};
+use crate::files::{self, FileResult};
 
 /// A cache may expire between a write and its read. It will not do so in each round.
 const ROUNDS: u8 = 8;

@@ -10,16 +10,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use causeway_protocol::format::FormatError;
+use causeway_protocol::format::identity::{self, StoredIdentity};
+use causeway_protocol::types::MinProtocol;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::STORE;
-use crate::format::FormatError;
-use crate::format::identity::{self, StoredIdentity};
-use crate::storage::files::{self, FileResult};
-use crate::storage::{
+use crate::files::{self, FileResult};
+use crate::{
     DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, StoredVersions, has_redis_name,
 };
-use crate::types::MinProtocol;
 
 /// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
 pub(super) const OLDEST_FORMAT: u32 = 3;

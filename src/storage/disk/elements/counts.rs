@@ -10,18 +10,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format;
+use causeway_protocol::replica::{AppliedRemoval, RecordChange};
+use causeway_protocol::types::{BlockCounts, BlockCut, CollectionType, NameRange, Siblings};
 use parking_lot::Mutex;
 
 use super::layout::{ElementPlace, ElementPrefix};
 use super::read::ElementWalk;
-use crate::causality::WallMs;
-use crate::format;
-use crate::replica::{AppliedRemoval, RecordChange};
-use crate::storage::StorageError;
-use crate::storage::disk::engine::read_versions::ReadVersion;
-use crate::storage::disk::engine::{Engine, EngineWrite};
-use crate::storage::disk::record::{RecordKey, RecordRange};
-use crate::types::{BlockCounts, BlockCut, CollectionType, NameRange, Siblings};
+use crate::StorageError;
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::{Engine, EngineWrite};
+use crate::disk::record::{RecordKey, RecordRange};
 
 /// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
 const MIN_BLOCKS: u64 = 2;

@@ -6,17 +6,17 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::types::{End, Name, NameRange, RemovalMask};
 use parking_lot::Mutex;
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::ElementState;
 use super::read;
-use crate::format::removal::Sweep;
-use crate::storage::StorageError;
-use crate::storage::disk::engine::read_versions::ReadVersion;
-use crate::storage::disk::engine::{Engine, EngineWrite, UserKey};
-use crate::storage::disk::record::{self, RecordKey, RecordRange};
-use crate::types::{End, Name, NameRange, RemovalMask};
+use crate::StorageError;
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::{Engine, EngineWrite, UserKey};
+use crate::disk::record::{self, RecordKey, RecordRange};
 
 /// What one step reads. Commits wait only while it writes.
 const STEP_RECORDS: usize = 1_024;

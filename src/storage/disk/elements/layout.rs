@@ -11,12 +11,12 @@
 
 use std::ops::{Bound, Range};
 
+use causeway_protocol::causality::Origin;
+use causeway_protocol::format;
+use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{EitherOrBoth, Itertools};
 
-use crate::causality::Origin;
-use crate::format;
-use crate::storage::disk::record::{self, RecordKey};
-use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
+use crate::disk::record::{self, RecordKey};
 
 const TOMBSTONES: u8 = 0x90;
 const CARRIED: u8 = 0x91;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use causeway_protocol::types::{BlockCounts, Name, RemovalMask, Siblings};
 use rpds::RedBlackTreeMapSync;
 
 use super::counts::CountsId;
 use super::layout::{ElementLayout, ElementPrefix};
-use crate::types::{BlockCounts, Name, RemovalMask, Siblings};
 
 /// Each read version has its own. Cheap to clone.
 #[derive(Clone, Default)]

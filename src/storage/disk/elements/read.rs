@@ -3,17 +3,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use causeway_protocol::format;
+use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{Either, Itertools};
 
 use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::KeyMasks;
-use crate::format;
-use crate::storage::StorageError;
-use crate::storage::disk::caches::empty_ranges::{Listing, ShownListing};
-use crate::storage::disk::engine::read_versions::ReadVersion;
-use crate::storage::disk::engine::tree_reader::TreeReader;
-use crate::storage::disk::engine::{Engine, UserKey, UserValue};
-use crate::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
+use crate::StorageError;
+use crate::disk::caches::empty_ranges::{Listing, ShownListing};
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::tree_reader::TreeReader;
+use crate::disk::engine::{Engine, UserKey, UserValue};
 
 type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
@@ -58,7 +58,7 @@ impl Engine {
         }))
     }
 
-    /// See [`KeyStates::elements_with`](crate::types::KeyStates::elements_with).
+    /// See [`KeyStates::elements_with`](causeway_protocol::types::KeyStates::elements_with).
     pub(crate) fn elements_with(
         &self,
         version: &ReadVersion,

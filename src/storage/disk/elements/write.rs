@@ -1,10 +1,11 @@
 //! Writes the changes of elements to the engine.
 
+use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::replica::{AppliedRemoval, RecordChange};
+
 use super::layout::{ElementLayout, ElementPrefix};
-use crate::format::removal::Sweep;
-use crate::replica::{AppliedRemoval, RecordChange};
-use crate::storage::disk::engine::{Engine, EngineWrite};
-use crate::storage::disk::record::{RecordKey, RecordRange};
+use crate::disk::engine::{Engine, EngineWrite};
+use crate::disk::record::{RecordKey, RecordRange};
 
 impl Engine {
     /// Lets all further writes follow format 9, which the directory must have. Call only between writes.

@@ -13,6 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
 
+use causeway_util::background::PanicGuard;
 use itertools::Itertools;
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree};
@@ -22,11 +23,10 @@ use super::read_versions::ReadVersions;
 use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::write_buffer::WriteBuffer;
-use crate::background::PanicGuard;
-use crate::storage::StorageError;
-use crate::storage::damage::DamageTracker;
-use crate::storage::disk::directory;
-use crate::storage::disk::record::Section;
+use crate::StorageError;
+use crate::damage::DamageTracker;
+use crate::disk::directory;
+use crate::disk::record::Section;
 
 /// Writers wait when so many write buffers are not flushed yet, or so many bytes. One large op can overfill a buffer.
 const MAX_SEALED_BUFFERS: usize = 4;

@@ -6,7 +6,7 @@ use std::hash::BuildHasher;
 
 use lsm_tree::UserKey;
 
-use crate::storage::disk::record::{Section, element_prefix};
+use crate::disk::record::{Section, element_prefix};
 
 /// What the addresses in a score index begin with, and the first address after them.
 const SCORES_START: &[u8] = &[0x80];

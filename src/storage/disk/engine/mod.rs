@@ -33,6 +33,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use causeway_protocol::causality::Ancestry;
+use causeway_protocol::format;
+use causeway_protocol::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
+use causeway_protocol::types::Siblings;
 use lsm_tree::config::{
     BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
     RestartIntervalPolicy,
@@ -52,12 +56,8 @@ use super::elements::gc::SweepQueue;
 use super::indexes::IndexChanges;
 use super::record::{self, RecordKey, RecordRange};
 use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
-use crate::causality::Ancestry;
-use crate::format;
-use crate::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
-use crate::storage::StorageError;
-use crate::storage::damage::DamageTracker;
-use crate::types::Siblings;
+use crate::StorageError;
+use crate::damage::DamageTracker;
 
 const MAX_OPEN_FILES: usize = 256;
 /// A gap takes at most 1.2 KB.

@@ -6,8 +6,8 @@ use arc_swap::ArcSwap;
 use lsm_tree::{SeqNo, SequenceNumberCounter};
 
 use super::write_buffer::WriteBuffer;
-use crate::storage::disk::elements::masks::ElementState;
-use crate::storage::holds::{Hold, Holds};
+use crate::disk::elements::masks::ElementState;
+use crate::holds::{Hold, Holds};
 
 /// All read versions that are held.
 #[derive(Clone)]

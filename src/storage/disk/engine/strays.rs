@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::tables::{self, TABLES};
-use crate::storage::files::{self, FileResult};
+use crate::files::{self, FileResult};
 
 /// The prefix of a hidden name.
 const HIDDEN: &str = "._causeway-hid-";

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 
 use lsm_tree::checksum::ChecksummedWriter;
 
-use crate::storage::StorageError;
-use crate::storage::disk::values::value_files::DIRECTORY as VALUE_FILES;
-use crate::storage::files::{self, FileResult};
+use crate::StorageError;
+use crate::disk::values::value_files::DIRECTORY as VALUE_FILES;
+use crate::files::{self, FileResult};
 
 pub(super) const TABLES: &str = "tables";
 const CURRENT_BYTES: usize = 25;

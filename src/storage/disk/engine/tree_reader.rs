@@ -11,8 +11,8 @@ use lsm_tree::{AbstractTree, AnyTree, Guard, UserKey, UserValue};
 use super::read_versions::ReadVersion;
 use super::tables;
 use super::write_buffer::BufferedValue;
-use crate::storage::StorageError;
-use crate::storage::damage::DamageTracker;
+use crate::StorageError;
+use crate::damage::DamageTracker;
 
 pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
@@ -31,7 +31,7 @@ impl TreeReader {
         }
     }
 
-    /// The range must lie in one [section](crate::storage::disk::record::Section).
+    /// The range must lie in one [section](crate::disk::record::Section).
     pub(crate) fn range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
         if range.is_empty() {
             return Box::new(std::iter::empty());

@@ -7,16 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::KeyUpdate;
+use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::timeline::{MAX_MOMENTS, Timeline};
-use crate::causality::WallMs;
-use crate::replica::KeyUpdate;
-use crate::storage::disk::DiskStorage;
-use crate::storage::disk::snapshot::DiskSnapshot;
-use crate::storage::{CommitBatch, Snapshot, StorageError};
-use crate::types::key_name::database_of;
-use crate::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
+use crate::disk::DiskStorage;
+use crate::disk::snapshot::DiskSnapshot;
+use crate::{CommitBatch, Snapshot, StorageError};
 
 /// How many keys a count adds while it keeps commits waiting.
 const KEYS_PER_LOCK: usize = 1_024;

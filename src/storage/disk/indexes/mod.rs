@@ -6,10 +6,10 @@ mod timeline;
 
 use std::collections::BTreeMap;
 
+use causeway_protocol::types::{Key, KeySummary, Removal};
 use parking_lot::Mutex;
 
 use super::record::RecordKey;
-use crate::types::{Key, KeySummary, Removal};
 
 /// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
 #[derive(Default)]

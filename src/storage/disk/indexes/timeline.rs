@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::{Bound, Range};
 
-use crate::causality::WallMs;
-use crate::types::key_name::DATABASES;
-use crate::types::{KeyCount, KeyCounts, ShownSpan};
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::key_name::DATABASES;
+use causeway_protocol::types::{KeyCount, KeyCounts, ShownSpan};
 
 /// The most moments at which counts change. Each takes up to 50 bytes.
 pub(super) const MAX_MOMENTS: usize = 250_000;

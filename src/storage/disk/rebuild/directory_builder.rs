@@ -7,12 +7,13 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::replica::Checkpoint;
-use crate::storage::disk::directory::{self, IDENTITY, RESTORING};
-use crate::storage::disk::{DiskStorage, STORE};
-use crate::storage::files::{self, FileResult};
-use crate::storage::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
-use crate::types::{Address, Siblings};
+use causeway_protocol::replica::Checkpoint;
+use causeway_protocol::types::{Address, Siblings};
+
+use crate::disk::directory::{self, IDENTITY, RESTORING};
+use crate::disk::{DiskStorage, STORE};
+use crate::files::{self, FileResult};
+use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
 pub struct DirectoryBuilder {

@@ -7,13 +7,14 @@
 
 use std::io;
 
+use causeway_protocol::causality::{Hlc, VersionVector, WallMs};
+use causeway_protocol::format;
+use causeway_protocol::replica::{IDEMPOTENCY_TTL_MS, KeptBytes, KeyBefore, KeyedOps, Recovered};
+
 use super::replayed::ReplayedChanges;
-use crate::causality::{Hlc, VersionVector, WallMs};
-use crate::format;
-use crate::replica::{IDEMPOTENCY_TTL_MS, KeptBytes, KeyBefore, KeyedOps, Recovered};
-use crate::storage::StorageError;
-use crate::storage::disk::engine::Engine;
-use crate::storage::oplog::{self, Appender, CommitRecord, OpLog, Replay};
+use crate::StorageError;
+use crate::disk::engine::Engine;
+use crate::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 
 /// How much of the log's end is searched for idempotency keys, rounded up to whole files.
 const RECENT_BYTES: u64 = 64 << 20;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::replica::{ApplyError, KeyUpdate, Op};
-use crate::storage::StorageError;
-use crate::storage::disk::engine::read_versions::ReadVersion;
-use crate::storage::disk::engine::{CommitChanges, Engine};
-use crate::storage::disk::record;
-use crate::types::{ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
+use causeway_protocol::replica::{ApplyError, KeyUpdate, Op};
+use causeway_protocol::types::{ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
+
+use crate::StorageError;
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::{CommitChanges, Engine};
+use crate::disk::record;
 
 /// How many ops and elements are replayed in one write, and how many bytes of values.
 const MAX_PER_WRITE: usize = 1_024;

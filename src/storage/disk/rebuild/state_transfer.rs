@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format;
+use causeway_protocol::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
+use causeway_protocol::types::{Address, Key, KeySummary, MinProtocol, Siblings};
 use parking_lot::MutexGuard;
 
 use super::replayed::ReplayedChanges;
-use crate::causality::VersionVector;
-use crate::format;
-use crate::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
-use crate::storage::disk::CommitState;
-use crate::storage::disk::directory::generation::{Generation, Generations};
-use crate::storage::disk::engine::{CommitChanges, Engine};
-use crate::storage::disk::record;
-use crate::storage::disk::snapshot::DiskSnapshot;
-use crate::storage::oplog::{self, OpLog};
-use crate::storage::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
-use crate::types::{Address, Key, KeySummary, MinProtocol, Siblings};
+use crate::disk::CommitState;
+use crate::disk::directory::generation::{Generation, Generations};
+use crate::disk::engine::{CommitChanges, Engine};
+use crate::disk::record;
+use crate::disk::snapshot::DiskSnapshot;
+use crate::oplog::{self, OpLog};
+use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
 
 /// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
@@ -41,8 +41,8 @@ pub struct StateBuilder {
 /// The parts of a store that its state builders use, too.
 #[derive(Clone)]
 pub(crate) struct SharedParts {
-    pub(in crate::storage) log: Arc<OpLog>,
-    pub(in crate::storage) holds: Holds,
+    pub(crate) log: Arc<OpLog>,
+    pub(crate) holds: Holds,
     /// As of the last commit.
     pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
     /// The number of the newest generation.

@@ -2,15 +2,16 @@
 
 use std::ops::Range;
 
-use super::*;
-use crate::causality::{Ancestry, CausalContext, WallMs};
-use crate::replica::{
+use causeway_protocol::causality::{Ancestry, CausalContext, WallMs};
+use causeway_protocol::replica::{
     Effect, Input, MonoMs, Now, Op, Protocol, Push, Replaces, Replica, ReplicaOptions, RequestId, Seed, Statement,
     Write, WriteError,
 };
-use crate::storage::disk::record::RecordRange;
-use crate::types::CollectionType::{Hash, List, Set, SortedSet, Stream};
-use crate::types::{Change, End, Keyspace, KeyspaceLimits, NewId, Score, Sibling, score_index_changes};
+use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet, Stream};
+use causeway_protocol::types::{Change, End, Keyspace, KeyspaceLimits, NewId, Score, Sibling, score_index_changes};
+
+use super::*;
+use crate::disk::record::RecordRange;
 
 const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
 const LIMITS: KeyspaceLimits =
@@ -266,7 +267,7 @@ fn sweep_keeps_what_is_written_during_its_step() {
     node.delete(Replaces::Held);
     let keys = keys(&node.store);
     for name in 0..10 {
-        let Some(mut step) = crate::storage::disk::elements::gc::SweepStep::begin(keys.engine()) else { break };
+        let Some(mut step) = crate::disk::elements::gc::SweepStep::begin(keys.engine()) else { break };
         step.search(keys.engine()).unwrap();
         node.increment(Hash, name..name + 1);
         step.finish(keys.engine()).unwrap();

@@ -2,14 +2,15 @@
 
 use std::thread;
 
-use super::*;
-use crate::causality::{Hlc, WallMs};
-use crate::replica::{Append, KeyUpdate, Op};
-use crate::types::key_name::database_of;
-use crate::types::{
+use causeway_protocol::causality::{Hlc, WallMs};
+use causeway_protocol::replica::{Append, KeyUpdate, Op};
+use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::{
     CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, LegacyValue, Map, Meta, Part, Sibling, Ttl,
     Value,
 };
+
+use super::*;
 
 const KEYS: [&str; 6] = ["a", "b", "db1/a", "db1/b", "db16/a", "z"];
 const LAST_MS: u64 = 20;

@@ -1,9 +1,10 @@
 //! Records that are damaged or don't match cause an error, never "not found" or a wrong value.
 
-use super::*;
-use crate::causality::Origin;
+use causeway_protocol::causality::Origin;
 
-const OWN: Origin = Origin { node: NodeId(0), incarnation: crate::causality::Incarnation(7) };
+use super::*;
+
+const OWN: Origin = Origin { node: NodeId(0), incarnation: causeway_protocol::causality::Incarnation(7) };
 
 fn open_in_chunks(directory: &OnDisk) -> Result<(DiskStorage, Recovered), OpenError> {
     DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS)
@@ -112,7 +113,9 @@ fn a_log_ahead_of_its_checkpoint_is_noticed() {
     let stranger = origin(5, 5);
     let vector = [stranger.dot(1)].into_iter().collect();
     let checkpoint = Checkpoint { vector, ..log.checkpoint.clone() };
-    keys(&store).engine().plant(RecordKey::Checkpoint.tag(), crate::format::checkpoint::encode(&checkpoint));
+    keys(&store)
+        .engine()
+        .plant(RecordKey::Checkpoint.tag(), causeway_protocol::format::checkpoint::encode(&checkpoint));
     drop(store);
     let OpenError::Damaged { problem, .. } = refusal(&path(&directory)) else { panic!("refused for another reason") };
     assert_eq!(problem, format!("op {} is damaged: it is in the log, but not in the checkpoint", OWN.dot(3)));

@@ -1,10 +1,11 @@
 //! Restored directories are complete, or no node starts on them, whenever the restore is interrupted.
 
+use causeway_protocol::causality::{Hlc, Origin};
+use causeway_protocol::types::{Address, Sibling};
+
 use super::*;
-use crate::causality::{Hlc, Origin};
-use crate::storage::PeerState;
-use crate::storage::disk::directory::RESTORING;
-use crate::types::{Address, Sibling};
+use crate::PeerState;
+use crate::disk::directory::RESTORING;
 
 fn state() -> PeerState {
     let (life, before) = (origin(0, 7), origin(0, 3));

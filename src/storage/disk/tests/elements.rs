@@ -4,13 +4,16 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{Append, Effect, Input, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed, Write};
+use causeway_protocol::types::CollectionType::{List, Set, SortedSet};
+use causeway_protocol::types::{
+    ElementRecords, End, ExpiryChange, Keyspace, KeyspaceLimits, Removal, Score, Ttl, Unreadable,
+};
+
 use super::*;
-use crate::causality::WallMs;
-use crate::replica::{Append, Effect, Input, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed, Write};
-use crate::storage::disk::engine::CommitChanges;
-use crate::storage::disk::indexes::removal_key;
-use crate::types::CollectionType::{List, Set, SortedSet};
-use crate::types::{ElementRecords, End, ExpiryChange, Keyspace, KeyspaceLimits, Removal, Score, Ttl, Unreadable};
+use crate::disk::engine::CommitChanges;
+use crate::disk::indexes::removal_key;
 
 const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
 const LIMITS: KeyspaceLimits =

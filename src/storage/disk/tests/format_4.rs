@@ -1,10 +1,11 @@
 //! Format 4 stored all values of a key in one record. `fixtures/format-4` has a directory that was closed, and one
 //! whose process was killed.
 
+use causeway_protocol::causality::{Hlc, Origin};
+use causeway_protocol::format;
+use causeway_protocol::types::{LegacyValue, Sibling, Value};
+
 use super::*;
-use crate::causality::{Hlc, Origin};
-use crate::format;
-use crate::types::{LegacyValue, Sibling, Value};
 
 fn conflict(store: &DiskStorage) -> Vec<String> {
     let siblings = store.snapshot().unwrap().siblings("conflict").unwrap();
@@ -38,7 +39,10 @@ fn a_directory_keeps_format_4_until_its_first_extended_op() {
         let (store, _) = directory.open();
         assert_eq!(conflict(&store), expected);
         assert_eq!(stored_format(&directory), 6);
-        assert_eq!(store.versions(), StoredVersions { held: crate::types::MinProtocol::V3, began_empty: false, peers });
+        assert_eq!(
+            store.versions(),
+            StoredVersions { held: causeway_protocol::types::MinProtocol::V3, began_empty: false, peers }
+        );
     }
 }
 

@@ -23,12 +23,13 @@ mod write_buffer;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_protocol::causality::{Ancestry, NodeId};
+use causeway_protocol::format::frame;
+use causeway_protocol::format::identity::{self, StoredIdentity};
+
 use super::record::RecordKey;
 use super::*;
-use crate::causality::{Ancestry, NodeId};
-use crate::format::frame;
-use crate::format::identity::{self, StoredIdentity};
-use crate::storage::conformance::{ALL, Log, OnDisk, identity, origin, range, values};
+use crate::conformance::{ALL, Log, OnDisk, identity, origin, range, values};
 
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
@@ -61,7 +62,7 @@ fn refusal(path: &Path) -> OpenError {
 /// A copy of a directory that an older version wrote.
 fn fixture(format: &str, name: &str) -> OnDisk {
     let directory = OnDisk::new();
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/storage/disk/tests/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("disk/tests/fixtures");
     copy(&fixtures.join(format).join(name), &path(&directory));
     directory
 }

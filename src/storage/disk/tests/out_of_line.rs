@@ -1,9 +1,10 @@
 //! Out-of-line values are written once, and removed when they are replaced.
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format::op::MAX_KEY_BYTES;
+use causeway_protocol::types::Key;
+
 use super::*;
-use crate::causality::Dot;
-use crate::format::op::MAX_KEY_BYTES;
-use crate::types::Key;
 
 /// The keys of all records with an out-of-line value.
 fn out_of_line(store: &DiskStorage) -> Vec<Vec<u8>> {

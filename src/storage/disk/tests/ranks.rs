@@ -6,15 +6,16 @@ mod model;
 
 use std::cell::Cell;
 
-use super::elements::CountingStore;
-use super::*;
-use crate::causality::WallMs;
-use crate::format;
-use crate::replica::{
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format;
+use causeway_protocol::replica::{
     Append, Effect, Input, MonoMs, Now, Op, Protocol, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
 };
-use crate::types::CollectionType::{List, SortedSet};
-use crate::types::{Address, Element, End, Keyspace, KeyspaceLimits, Score, Span};
+use causeway_protocol::types::CollectionType::{List, SortedSet};
+use causeway_protocol::types::{Address, Element, End, Keyspace, KeyspaceLimits, Score, Span};
+
+use super::elements::CountingStore;
+use super::*;
 
 const KEY: &str = "k";
 const LIMITS: KeyspaceLimits =

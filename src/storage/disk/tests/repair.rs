@@ -1,9 +1,10 @@
 //! Damage that is found while a store is open: the store goes on, and can be repaired.
 
+use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
+use causeway_protocol::types::{Address, Sibling};
+
 use super::*;
-use crate::causality::{Hlc, Incarnation, NodeId, Origin};
-use crate::storage::PeerState;
-use crate::types::{Address, Sibling};
+use crate::PeerState;
 
 const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 const PEER: Origin = Origin { node: NodeId(1), incarnation: Incarnation(3) };

@@ -1,8 +1,9 @@
 //! A store of nodes that were restarted very often.
 
+use causeway_protocol::causality::{Dot, Parents};
+use causeway_protocol::replica::Append;
+
 use super::*;
-use crate::causality::{Dot, Parents};
-use crate::replica::Append;
 
 /// Commits the first ops of so many incarnations of three nodes, a thousand at a time.
 fn restarted(store: &DiskStorage, log: &mut Log, lives: u64) {

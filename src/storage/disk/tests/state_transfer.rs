@@ -1,12 +1,12 @@
 //! A process that is killed at any step of a state transfer: the next start finds the old state or the new one,
 //! complete.
 
+use causeway_protocol::causality::Hlc;
+use causeway_protocol::types::{Sibling, Value};
 use tempfile::TempDir;
 
 use super::*;
-use crate::causality::Hlc;
-use crate::storage::PeerState;
-use crate::types::{Sibling, Value};
+use crate::PeerState;
 
 const OLD: [(&str, &str); 2] = [("k", "own"), ("mine", "1")];
 /// The peer had all that this node has, and deleted one of the keys.

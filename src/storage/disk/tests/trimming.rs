@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use causeway_protocol::causality::VersionVector;
+
 use super::*;
-use crate::causality::VersionVector;
 
 fn open_in_chunks(directory: &OnDisk) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(&path(directory), &identity(), IN_CHUNKS).unwrap()

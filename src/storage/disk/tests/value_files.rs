@@ -1,8 +1,9 @@
 //! Large values are written once, outlive the log, and give their disk space back.
 
+use causeway_protocol::types::{LegacyValue, MinProtocol, Value};
+
 use super::repair::flip_in_files;
 use super::*;
-use crate::types::{LegacyValue, MinProtocol, Value};
 
 const VALUE_BYTES: usize = 64 << 10;
 
@@ -150,7 +151,7 @@ fn commit_at_random(subject: &mut LargeStore, model: &mut BTreeMap<String, Sibli
             (key.to_string(), (length > 0).then(|| large(format!("{key} {dot}"))[..length].to_owned()))
         });
         let entries = written.each_ref().map(|(key, value)| (&**key, value.as_deref()));
-        let replaces = |held: crate::causality::Dot| replaced >> (held.counter % 64) & 1 == 1;
+        let replaces = |held: causeway_protocol::causality::Dot| replaced >> (held.counter % 64) & 1 == 1;
         let append = subject.log.append_with(&subject.store, dot, vec![], &entries, replaces);
         for entry in &append.op.entries {
             model.entry(entry.key.to_string()).or_default().apply_entry(

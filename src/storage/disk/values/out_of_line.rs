@@ -2,16 +2,17 @@
 //! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a large value has a
 //! record of its own, and so have the longer values of a key that has several.
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format::op::MAX_KEY_BYTES;
+use causeway_protocol::format::siblings::{KeyRecord, ValuePointer};
+use causeway_protocol::types::{Sibling, Siblings, StringDigest, Value};
+
 use super::value_files::NewPointers;
-use crate::causality::Dot;
-use crate::format::op::MAX_KEY_BYTES;
-use crate::format::siblings::{KeyRecord, ValuePointer};
-use crate::storage::StorageError;
-use crate::storage::disk::directory::OUT_OF_LINE_FORMAT;
-use crate::storage::disk::engine::read_versions::ReadVersion;
-use crate::storage::disk::engine::{Engine, EngineWrite, SeqNo};
-use crate::storage::disk::record::RecordKey;
-use crate::types::{Sibling, Siblings, StringDigest, Value};
+use crate::StorageError;
+use crate::disk::directory::OUT_OF_LINE_FORMAT;
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::{Engine, EngineWrite, SeqNo};
+use crate::disk::record::RecordKey;
 
 /// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
 const MIN_BYTES: usize = 512;

@@ -7,14 +7,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format::siblings::ValuePointer;
+use causeway_protocol::types::{Key, StringPart};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
 use super::value_files::ValueFiles;
-use crate::causality::Dot;
-use crate::format::siblings::ValuePointer;
-use crate::types::{Key, StringPart};
 
 const PAGE_BYTES: usize = 16 << 10;
 

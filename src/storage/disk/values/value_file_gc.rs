@@ -1,13 +1,14 @@
 //! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
 //! tables, and then deletes them. This runs between commits, in small steps.
 
-use crate::format;
-use crate::replica::Checkpoint;
-use crate::storage::disk::directory::generation::FileRemover;
-use crate::storage::disk::engine::Engine;
-use crate::storage::oplog::LogFileReader;
-use crate::storage::{StorageError, files};
-use crate::types::Value;
+use causeway_protocol::format;
+use causeway_protocol::replica::Checkpoint;
+use causeway_protocol::types::Value;
+
+use crate::disk::directory::generation::FileRemover;
+use crate::disk::engine::Engine;
+use crate::oplog::LogFileReader;
+use crate::{StorageError, files};
 
 /// A few files may wait: clients often replace their last values soon, which saves reading the files.
 const MAX_WAITING_FILES: usize = 4;

@@ -11,16 +11,16 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use causeway_protocol::causality::Dot;
+use causeway_protocol::format;
+use causeway_protocol::format::siblings::ValuePointer;
+use causeway_protocol::types::Value;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::causality::Dot;
-use crate::format;
-use crate::format::siblings::ValuePointer;
-use crate::storage::batch::{CommitBatch, LargeValue};
-use crate::storage::disk::engine::SeqNo;
-use crate::storage::oplog::DurableCommit;
-use crate::storage::{StorageError, files};
-use crate::types::Value;
+use crate::batch::{CommitBatch, LargeValue};
+use crate::disk::engine::SeqNo;
+use crate::oplog::DurableCommit;
+use crate::{StorageError, files};
 
 pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";

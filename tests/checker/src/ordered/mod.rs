@@ -15,10 +15,11 @@
 mod scope;
 mod server;
 
-use crate::data_types::Millis;
-use crate::{Report, Violation};
 pub use scope::RECOVERY_MS;
 use server::SequentialRedis;
+
+use crate::data_types::Millis;
+use crate::{Report, Violation};
 
 /// A bit for each op of a history.
 pub type OpBits = u128;

@@ -28,12 +28,13 @@ mod oracle;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use crate::history::{Dot, Key, NodeId};
-use crate::{MAX_VIOLATIONS, Report, Violation};
 use journal::{Change, Clock, Content, Fact, Millis, Observation, Sibling, Visible, Write};
 use messages::{Audience, Published};
 use op_set::OpSet;
 use oracle::{Oracle, Survivor};
+
+use crate::history::{Dot, Key, NodeId};
+use crate::{MAX_VIOLATIONS, Report, Violation};
 
 const MINUTE: Millis = 60_000;
 const WEEK: Millis = 7 * 24 * 60 * MINUTE;

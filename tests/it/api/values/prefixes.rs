@@ -1,6 +1,6 @@
 //! Lists of values, and deletes of prefixes.
 
-use causeway::http::{HttpLimits, HttpOptions};
+use causeway_http::{HttpLimits, HttpOptions};
 use serde_json::{Value, json};
 
 use super::{delete, patch, write_expired};

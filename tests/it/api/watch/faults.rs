@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use causeway::causality::{self, Dot, NodeId};
-use causeway::format;
-use causeway::replica::{Op, OpRange};
-use causeway::storage::{BatchLimit, DiskStorage, LogId, StoreIdentity};
 use causeway_checker::history::{Volume, What};
+use causeway_protocol::causality::{self, Dot, NodeId};
+use causeway_protocol::format;
+use causeway_protocol::replica::{Op, OpRange};
+use causeway_storage::{BatchLimit, DiskStorage, LogId, StoreIdentity};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinHandle;

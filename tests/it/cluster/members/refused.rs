@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use causeway::format::message;
-use causeway::format::report::{self, ReportRequest};
-use causeway::replication::REPORT_CALL;
+use causeway_protocol::format::message;
+use causeway_protocol::format::report::{self, ReportRequest};
+use causeway_replication::REPORT_CALL;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use causeway::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
-use causeway::format::state_transfer::{self, StateHead};
-use causeway::format::{message, op, siblings};
-use causeway::replica::{Op, Protocol, Push, Rejection, Statement};
-use causeway::replication::{CALL, TRANSFER_CALL};
-use causeway::types::{Entry, Sibling, Siblings};
+use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
+use causeway_protocol::format::state_transfer::{self, StateHead};
+use causeway_protocol::format::{message, op, siblings};
+use causeway_protocol::replica::{Op, Protocol, Push, Rejection, Statement};
+use causeway_protocol::types::{Entry, Sibling, Siblings};
+use causeway_replication::{CALL, TRANSFER_CALL};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::{Method, RequestBuilder};
 

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
-use causeway::replication::{CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, REPORT_CALL, TRANSFER_CALL};
 use tokio::net::TcpListener;
 
 use super::node::Node;

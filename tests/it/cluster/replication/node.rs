@@ -6,14 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use causeway::causality::{NodeId, VersionVector};
-use causeway::http::{self, HttpOptions};
-use causeway::listen::{self, ListenOptions, ListenerEnd};
-use causeway::node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
-use causeway::observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
-use causeway::replica::{LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible};
-use causeway::replication::{self, EndpointOptions, SenderOptions};
-use causeway::storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
+use causeway_http::HttpOptions;
+use causeway_net::listen::{self, ListenOptions, ListenerEnd};
+use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
+use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::replica::{
+    LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible,
+};
+use causeway_replication::{EndpointOptions, SenderOptions};
+use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -99,18 +101,27 @@ impl Setup {
         let urls = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
         let (orders, report_requests) =
             (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
-        let spawn =
-            || replication::spawn(urls, orders, report_requests, handle.clone(), tries.clone(), self.senders.clone());
+        let spawn = || {
+            causeway_replication::spawn(
+                urls,
+                orders,
+                report_requests,
+                handle.clone(),
+                tries.clone(),
+                self.senders.clone(),
+            )
+        };
         let senders = runtime.inside(spawn);
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
         let endpoint = EndpointOptions {
             keys,
             boot,
-            max_op_bytes: causeway::replica::COMMON_OP_BYTES,
-            metrics: replication::GuardMetrics::default(),
+            max_op_bytes: causeway_protocol::replica::COMMON_OP_BYTES,
+            metrics: causeway_replication::GuardMetrics::default(),
         };
-        let router = http::router(handle.clone(), options).merge(replication::router(handle.clone(), endpoint));
+        let router = causeway_http::router(handle.clone(), options)
+            .merge(causeway_replication::router(handle.clone(), endpoint));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };
@@ -154,7 +165,7 @@ impl Setup {
             min_free_bytes: self.min_free_bytes,
             max_log_bytes: 1 << 30,
         };
-        causeway::node::start(options, storage, recovered, observer).unwrap()
+        causeway_node::start(options, storage, recovered, observer).unwrap()
     }
 }
 

@@ -4,8 +4,8 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use causeway::replication::SenderOptions;
-use causeway::storage::{DiskStorage, Storage};
+use causeway_replication::SenderOptions;
+use causeway_storage::{DiskStorage, Storage};
 use reqwest::Method;
 use serde_json::Value;
 use tokio::time::timeout;

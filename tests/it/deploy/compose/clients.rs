@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 
 use super::cluster::{ALL, Cluster, succeed};
 use crate::support::setting;

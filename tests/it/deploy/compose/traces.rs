@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use causeway_observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
 use serde_json::json;
 
 use super::cluster::{Cluster, NODES, compose, docker, succeed, until_jaeger_has};
 use crate::otlp::{Collector, Span, WHOLE};
 use crate::support::PATIENCE;
-use causeway::observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]

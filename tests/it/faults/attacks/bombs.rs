@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use causeway::replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

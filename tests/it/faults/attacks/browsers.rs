@@ -1,11 +1,10 @@
 //! Malicious pages in the browser of a user who can reach a node: they can neither read nor change its data.
 
+use causeway_protocol::format::message;
+use causeway_replication::CALL;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use causeway::format::message;
-use causeway::replication::CALL;
 
 use crate::local;
 use crate::support::api::{Answer, send};

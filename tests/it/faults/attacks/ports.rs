@@ -1,7 +1,7 @@
 //! A node with a separate peer port refuses the requests of peers at its client port, even if their signature is valid.
 
-use causeway::replication::{HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
-use causeway::security::auth::{RequestSigner, digest};
+use causeway_net::security::auth::{RequestSigner, digest};
+use causeway_replication::{HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use tempfile::TempDir;
 
 use super::tap::{Caught, Tap};

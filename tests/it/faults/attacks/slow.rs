@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use causeway::listen::raise_open_files;
+use causeway_net::listen::raise_open_files;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
-use causeway::causality::NodeId;
-use causeway::format::message;
-use causeway::replica::{PushAnswer, Statement};
-use causeway::replication::CALL;
-use causeway::security::auth::HEADER;
+use causeway_net::security::auth::HEADER;
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::message;
+use causeway_protocol::replica::{PushAnswer, Statement};
+use causeway_replication::CALL;
 use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

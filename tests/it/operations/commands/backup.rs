@@ -6,9 +6,9 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use causeway::backup::{BackupError, BackupFile};
-use causeway::causality::NodeId;
-use causeway::storage::{DiskStorage, OpenError, Storage, StoreIdentity};
+use causeway_protocol::causality::NodeId;
+use causeway_storage::backup::{BackupError, BackupFile};
+use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -272,7 +272,7 @@ async fn damaged_backup_is_refused_without_writing() {
     let mut swapped = all.clone();
     swapped.swap(1, 2);
     let lost: Vec<usize> = all.iter().copied().filter(|number| *number != 2).collect();
-    let newer = [&[6, 0, 0, 0][..], &causeway::format::frame::seal(9, |bytes| bytes.push(0))].concat();
+    let newer = [&[6, 0, 0, 0][..], &causeway_protocol::format::frame::seal(9, |bytes| bytes.push(0))].concat();
     let cases: Vec<(Vec<u8>, &str)> = vec![
         (Vec::new(), "backup is cut short: 0 bytes"),
         (whole[..whole.len() - 1].to_vec(), "backup is cut short"),

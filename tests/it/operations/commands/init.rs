@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway::security::tls::{self, CertifiedIdentity};
+use causeway_net::security::tls::{self, CertifiedIdentity};
 use tempfile::TempDir;
 
 use super::Run;

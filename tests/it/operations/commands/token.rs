@@ -1,6 +1,6 @@
 //! `causeway token`: prefixes that can't be meant literally, and where the token goes.
 
-use causeway::security::auth::Tokens;
+use causeway_net::security::auth::Tokens;
 
 use super::init::InitDirectory;
 use super::run;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use causeway::causality::{Hlc, Incarnation, NodeId, Origin};
-use causeway::replica::{Append, Checkpoint, KeyUpdate, Op, Totals};
-use causeway::storage::{DiskStorage, Storage, StoreIdentity};
-use causeway::types::{Entry, Sibling, Siblings};
+use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
+use causeway_protocol::replica::{Append, Checkpoint, KeyUpdate, Op, Totals};
+use causeway_protocol::types::{Entry, Sibling, Siblings};
+use causeway_storage::{DiskStorage, Storage, StoreIdentity};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::Write;
 use std::sync::Arc;
 
-use causeway::causality::{Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
-use causeway::format::{frame, message, op};
-use causeway::replica::{Op, Protocol, Push, Statement};
-use causeway::replication::CALL;
-use causeway::types::Entry;
+use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
+use causeway_protocol::format::{frame, message, op};
+use causeway_protocol::replica::{Op, Protocol, Push, Statement};
+use causeway_protocol::types::Entry;
+use causeway_replication::CALL;
 use futures_util::future::join_all;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;

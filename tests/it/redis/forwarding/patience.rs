@@ -2,7 +2,7 @@
 
 use std::net::Shutdown;
 
-use causeway::replication::{CALL, COMMANDS_CALL};
+use causeway_replication::{CALL, COMMANDS_CALL};
 use serde_json::{Value, json};
 
 use super::{OrderedNodes, until_named};

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use causeway::redis::scripts::libraries::{compiler, new_lua};
+use causeway_redis::scripts::libraries::{compiler, new_lua};
 use mlua::VmState;
 use serde_json::json;
 

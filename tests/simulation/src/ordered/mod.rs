@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use calls::{CallAnswer, CallRequest, PeerCall};
 use causeway_checker::Report;
 use causeway_checker::data_types::Millis;
 use causeway_checker::ordered::{ExactWrite, OrderedHistory, check};
@@ -21,11 +22,10 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{Input, Op};
 use causeway_protocol::roles::Route;
 use causeway_protocol::types::KeyVersion;
-
-use crate::recorder::Record;
-use calls::{CallAnswer, CallRequest, PeerCall};
 use plan::{OrderedPlan, PlannedStep};
 use site::{SimulatedSite, SiteProcess};
+
+use crate::recorder::Record;
 
 const RUNNING: &str = "only a running node acts";
 

@@ -18,9 +18,8 @@ mod state;
 mod truth;
 
 use causeway_protocol::causality::{CausalContext, NodeId};
-use stateright::{Model, Property};
-
 use state::{Client, EventBudget, Names, OpSet, Process, State, VolumeContents};
+use stateright::{Model, Property};
 
 /// Deliberate mistakes in the model. The properties must detect each.
 #[derive(Clone, Copy, Debug, PartialEq)]

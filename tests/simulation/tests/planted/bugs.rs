@@ -15,24 +15,24 @@ pub(crate) struct Place {
     pub instead: &'static str,
 }
 
-pub(crate) const WRITE: &str = "protocol/src/replica/write.rs";
-pub(crate) const STAGING: &str = "protocol/src/replica/staging.rs";
-pub(crate) const OVERLAY: &str = "protocol/src/replica/overlay.rs";
-const RECEIVE: &str = "protocol/src/replica/receive.rs";
-const LINK: &str = "protocol/src/replica/link.rs";
-const WINDOW: &str = "protocol/src/replica/window.rs";
-const PEER_PROGRESS: &str = "protocol/src/replica/peer_progress.rs";
-const OP: &str = "protocol/src/replica/op.rs";
-pub(crate) const IDEMPOTENCY: &str = "protocol/src/replica/idempotency.rs";
-pub(crate) const SIBLINGS: &str = "protocol/src/types/record/siblings.rs";
-const DUPLICATE_IDS: &str = "protocol/src/replica/duplicate_ids.rs";
-const REPLICA: &str = "protocol/src/replica/mod.rs";
-const STATE_TRANSFER: &str = "protocol/src/replica/state_transfer/mod.rs";
-pub(crate) const STATE_MERGE: &str = "protocol/src/replica/state_transfer/merge.rs";
-pub(crate) const INCOMING_STATE: &str = "protocol/src/replica/state_transfer/incoming.rs";
-const ANCESTRY: &str = "protocol/src/causality/ancestry.rs";
-const LINEAGE: &str = "protocol/src/causality/lineage.rs";
-const CONTEXT: &str = "protocol/src/causality/context.rs";
+pub(crate) const WRITE: &str = "src/protocol/replica/write.rs";
+pub(crate) const STAGING: &str = "src/protocol/replica/staging.rs";
+pub(crate) const OVERLAY: &str = "src/protocol/replica/overlay.rs";
+const RECEIVE: &str = "src/protocol/replica/receive.rs";
+const LINK: &str = "src/protocol/replica/link.rs";
+const WINDOW: &str = "src/protocol/replica/window.rs";
+const PEER_PROGRESS: &str = "src/protocol/replica/peer_progress.rs";
+const OP: &str = "src/protocol/replica/op.rs";
+pub(crate) const IDEMPOTENCY: &str = "src/protocol/replica/idempotency.rs";
+pub(crate) const SIBLINGS: &str = "src/protocol/types/record/siblings.rs";
+const DUPLICATE_IDS: &str = "src/protocol/replica/duplicate_ids.rs";
+const REPLICA: &str = "src/protocol/replica/mod.rs";
+const STATE_TRANSFER: &str = "src/protocol/replica/state_transfer/mod.rs";
+pub(crate) const STATE_MERGE: &str = "src/protocol/replica/state_transfer/merge.rs";
+pub(crate) const INCOMING_STATE: &str = "src/protocol/replica/state_transfer/incoming.rs";
+const ANCESTRY: &str = "src/protocol/causality/ancestry.rs";
+const LINEAGE: &str = "src/protocol/causality/lineage.rs";
+const CONTEXT: &str = "src/protocol/causality/context.rs";
 const REQUESTS: &str = "tests/simulation/src/world/requests.rs";
 const FAULTS: &str = "tests/simulation/src/world/faults.rs";
 const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";

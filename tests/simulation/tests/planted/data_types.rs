@@ -3,27 +3,27 @@
 use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STAGING, STATE_MERGE, at, one};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
 
-const APPLY: &str = "protocol/src/replica/apply.rs";
-const CLEARING_WRITE: &str = "protocol/src/types/write/legacy/clearing.rs";
-const COLLECTION: &str = "protocol/src/types/view/collection.rs";
-const COLLECTION_WRITE: &str = "protocol/src/types/write/collection.rs";
-const COUNTER: &str = "protocol/src/types/view/counter.rs";
-const DEFERRED: &str = "protocol/src/replica/deferred.rs";
-const DOUBLE_POPS: &str = "protocol/src/replica/double_pops.rs";
-const DRAFT: &str = "protocol/src/types/transaction/collection_draft.rs";
-const GARBAGE: &str = "protocol/src/types/view/garbage.rs";
-const LIFE: &str = "protocol/src/types/view/life.rs";
-const LIST: &str = "protocol/src/types/transaction/list.rs";
-const MASK: &str = "protocol/src/types/record/bulk_removal.rs";
-const NUMBER: &str = "protocol/src/types/view/number.rs";
-const PART: &str = "protocol/src/types/record/part.rs";
-const REMOVAL_WRITE: &str = "protocol/src/types/write/removal.rs";
-const SCAN: &str = "protocol/src/replica/removal_scan.rs";
-const SCORES: &str = "protocol/src/types/view/scores.rs";
-const SEEN: &str = "protocol/src/types/write/seen.rs";
-const SPAN: &str = "protocol/src/types/transaction/span.rs";
-const VALUES: &str = "protocol/src/types/view/values.rs";
-const WRITER: &str = "protocol/src/types/write/writer.rs";
+const APPLY: &str = "src/protocol/replica/apply.rs";
+const CLEARING_WRITE: &str = "src/protocol/types/write/legacy/clearing.rs";
+const COLLECTION: &str = "src/protocol/types/view/collection.rs";
+const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
+const COUNTER: &str = "src/protocol/types/view/counter.rs";
+const DEFERRED: &str = "src/protocol/replica/deferred.rs";
+const DOUBLE_POPS: &str = "src/protocol/replica/double_pops.rs";
+const DRAFT: &str = "src/protocol/types/transaction/collection_draft.rs";
+const GARBAGE: &str = "src/protocol/types/view/garbage.rs";
+const LIFE: &str = "src/protocol/types/view/life.rs";
+const LIST: &str = "src/protocol/types/transaction/list.rs";
+const MASK: &str = "src/protocol/types/record/bulk_removal.rs";
+const NUMBER: &str = "src/protocol/types/view/number.rs";
+const PART: &str = "src/protocol/types/record/part.rs";
+const REMOVAL_WRITE: &str = "src/protocol/types/write/removal.rs";
+const SCAN: &str = "src/protocol/replica/removal_scan.rs";
+const SCORES: &str = "src/protocol/types/view/scores.rs";
+const SEEN: &str = "src/protocol/types/write/seen.rs";
+const SPAN: &str = "src/protocol/types/transaction/span.rs";
+const VALUES: &str = "src/protocol/types/view/values.rs";
+const WRITER: &str = "src/protocol/types/write/writer.rs";
 
 pub(crate) const TYPES_BUGS: &[Bug] = &[
     // The rules of release 0.2.0.

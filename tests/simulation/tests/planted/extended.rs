@@ -2,14 +2,14 @@
 
 use crate::bugs::{Bug, IDEMPOTENCY, INCOMING_STATE, SIBLINGS, STATE_MERGE, WRITE, at, one};
 
-pub(crate) const BUILDER: &str = "protocol/src/types/write/builder.rs";
-const CLUSTER_CLOCK: &str = "protocol/src/replica/cluster_clock.rs";
-const EXPIRY: &str = "protocol/src/types/record/expiry.rs";
-pub(crate) const KEY_WRITE: &str = "protocol/src/types/write/key.rs";
-pub(crate) const NEXT_OP: &str = "protocol/src/types/write/next_op.rs";
-const OLD_KEYS: &str = "protocol/src/types/view/legacy/old_keys.rs";
-const OLD_KEYS_WRITE: &str = "protocol/src/types/write/legacy/old_keys.rs";
-const REMOVAL: &str = "protocol/src/replica/removal.rs";
+pub(crate) const BUILDER: &str = "src/protocol/types/write/builder.rs";
+const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
+const EXPIRY: &str = "src/protocol/types/record/expiry.rs";
+pub(crate) const KEY_WRITE: &str = "src/protocol/types/write/key.rs";
+pub(crate) const NEXT_OP: &str = "src/protocol/types/write/next_op.rs";
+const OLD_KEYS: &str = "src/protocol/types/view/legacy/old_keys.rs";
+const OLD_KEYS_WRITE: &str = "src/protocol/types/write/legacy/old_keys.rs";
+const REMOVAL: &str = "src/protocol/replica/removal.rs";
 
 pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     // Cluster time.

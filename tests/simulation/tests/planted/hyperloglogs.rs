@@ -3,8 +3,8 @@
 use crate::bugs::{Bug, at, one};
 use crate::extended::KEY_WRITE;
 
-const VIEW: &str = "protocol/src/types/view/hyperloglog.rs";
-const WRITE: &str = "protocol/src/types/write/hyperloglog.rs";
+const VIEW: &str = "src/protocol/types/view/hyperloglog.rs";
+const WRITE: &str = "src/protocol/types/write/hyperloglog.rs";
 
 pub(crate) const HYPERLOGLOG_BUGS: &[Bug] = &[
     one("newest-hyperloglog-wins", &[at(VIEW, "if «strings.clone().count() < 2» {", "true")]),

@@ -14,6 +14,7 @@ mod ordered;
 mod plant;
 mod streams;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,7 +61,10 @@ fn every_planted_bug_changes_its_files() {
 #[test]
 #[ignore = "it compiles the protocol and the simulator again"]
 fn every_bug_is_found() {
-    let (program, stored) = (build(), read(SEEDS));
+    let copy = copy_with_bugs();
+    // Only a search plays enough schedules to be worth the optimizer's time.
+    let (quick, optimized) = (build(&copy, "dev"), LazyCell::new(|| build(&copy, "simulation")));
+    let stored = read(SEEDS);
     let seeds: BTreeMap<&str, u64> = stored
         .lines()
         .filter_map(|line| line.split_once(' '))
@@ -77,11 +81,12 @@ fn every_bug_is_found() {
         (STREAM_BUGS, &["--streams"]),
     ];
     for (bugs, flags) in suites {
-        let play = |bug, first, schedules| failing_seed(&program, flags, bug, first, schedules);
+        let play = |bug, seed| failing_seed(&quick, flags, bug, seed, 1);
+        let search = |bug| failing_seed(&optimized, flags, bug, 0, SCHEDULES);
         for Bug { name, .. } in bugs {
-            match seeds.get(name).and_then(|seed| play(name, *seed, 1)).or_else(|| play(name, 0, SCHEDULES)) {
+            match seeds.get(name).and_then(|seed| play(name, *seed)).or_else(|| search(name)) {
                 Some(seed) => {
-                    assert_eq!(play("none", seed, 1), None, "the seed of '{name}' fails without a bug");
+                    assert_eq!(play("none", seed), None, "the seed of '{name}' fails without a bug");
                     current += &format!("{name} {seed}\n");
                 }
                 None => missed.push(name),
@@ -105,39 +110,35 @@ fn failing_seed(program: &Path, flags: &[&str], bug: &str, first: u64, schedules
     seed
 }
 
-/// Builds the simulator with all bugs, in a copy of the workspace that shares the compiled dependencies of the tests.
-///
-/// Cargo reuses them because the copy links to all unchanged files, and because an example gets the features that tests
-/// get. The changed crates have another profile there, so that they don't overwrite the real ones.
-fn build() -> PathBuf {
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let (copy, target) = (temporary.join("planted"), temporary.parent().unwrap());
+/// Makes a copy of the workspace that has all bugs, and links to the packages without any.
+fn copy_with_bugs() -> PathBuf {
+    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted");
     if copy.exists() {
         std::fs::remove_dir_all(&copy).unwrap();
     }
-    std::fs::create_dir_all(copy.join("tests")).unwrap();
-    for part in ["Cargo.toml", "Cargo.lock", "benches", "clients", "src", "tests/checker", "tests/it"] {
-        std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
-    }
-    for part in ["protocol", "tests/simulation"] {
+    for part in ["src", "tests/simulation"] {
         copy_all(&root().join(part), &copy.join(part));
+    }
+    for part in ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/checker", "tests/it"] {
+        std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
     for (file, text) in planted(all_bugs(), read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
-    let simulation = copy.join("tests/simulation");
-    std::fs::create_dir(simulation.join("examples")).unwrap();
-    std::fs::copy(simulation.join("src/main.rs"), simulation.join("examples/planted.rs")).unwrap();
+    copy
+}
+
+/// Builds the simulator of the copy, in a target directory of its own.
+fn build(copy: &Path, profile: &str) -> PathBuf {
+    let target = copy.with_extension("target");
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--locked", "--workspace", "--example", "planted"])
-        .args(["--config", "profile.dev.package.causeway-protocol.codegen-units=15"])
-        .args(["--config", "profile.dev.package.causeway-simulation.codegen-units=15"])
-        .current_dir(&copy)
-        .env("CARGO_TARGET_DIR", target)
+        .args(["build", "--locked", "--package", "causeway-simulation", "--profile", profile])
+        .current_dir(copy)
+        .env("CARGO_TARGET_DIR", &target)
         .output()
         .unwrap();
     assert!(built.status.success(), "{} does not build: {}", copy.display(), String::from_utf8_lossy(&built.stderr));
-    target.join("debug/examples/planted")
+    target.join(if profile == "dev" { "debug" } else { profile }).join("simulate")
 }
 
 fn copy_all(from: &Path, to: &Path) {

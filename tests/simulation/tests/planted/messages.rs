@@ -2,8 +2,8 @@
 
 use crate::bugs::{Bug, STAGING, WRITE, at, one};
 
-const EFFECT: &str = "protocol/src/replica/effect.rs";
-const OP_FORMAT: &str = "protocol/src/format/op.rs";
+const EFFECT: &str = "src/protocol/replica/effect.rs";
+const OP_FORMAT: &str = "src/protocol/format/op.rs";
 
 const MADE_VISIBLE: &str = "«effects.push(Effect::Visible(Visible { op, from, received, is_late, concurrent_with }))»;";
 

@@ -2,8 +2,8 @@
 
 use crate::bugs::{Bug, at, one};
 
-const CHOICE: &str = "protocol/src/roles/mod.rs";
-const HANDOVER: &str = "protocol/src/roles/handover.rs";
+const CHOICE: &str = "src/protocol/roles/mod.rs";
+const HANDOVER: &str = "src/protocol/roles/handover.rs";
 
 pub(crate) const ORDERED_BUGS: &[Bug] = &[
     // The five rules of the handover. The third has two halves.

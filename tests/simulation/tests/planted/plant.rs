@@ -15,7 +15,7 @@ pub fn planted(bug: &str) -> bool {
 }
 "#;
 
-const CRATE: &str = "protocol/src/lib.rs";
+const CRATE: &str = "src/protocol/lib.rs";
 
 /// The start and end of a range of text, in bytes.
 type Range = (usize, usize);
@@ -43,7 +43,8 @@ pub(crate) fn planted(
         for ((from, to), bugs) in places.into_iter().rev() {
             assert!(to <= end, "two bugs overlap in {file}");
             end = from;
-            let switch = if file.starts_with("protocol/") { "crate::planted" } else { "causeway_protocol::planted" };
+            let switch =
+                if file.starts_with("src/protocol/") { "crate::planted" } else { "causeway_protocol::planted" };
             let sound = text[from..to].to_owned();
             let wrong = bugs.iter().map(|(name, instead)| format!("if {switch}({name:?}) {{ {instead} }} else "));
             text.replace_range(from..to, &format!("({}{{ {sound} }})", wrong.collect::<String>()));

@@ -2,11 +2,11 @@
 
 use crate::bugs::{Bug, at, one};
 
-const ID: &str = "protocol/src/types/record/stream/id.rs";
-const NOTES: &str = "protocol/src/types/record/stream/notes.rs";
-const DELIVERY: &str = "protocol/src/types/transaction/stream/delivery.rs";
-const GROUPS: &str = "protocol/src/types/transaction/stream/groups.rs";
-const STREAM: &str = "protocol/src/types/transaction/stream/mod.rs";
+const ID: &str = "src/protocol/types/record/stream/id.rs";
+const NOTES: &str = "src/protocol/types/record/stream/notes.rs";
+const DELIVERY: &str = "src/protocol/types/transaction/stream/delivery.rs";
+const GROUPS: &str = "src/protocol/types/transaction/stream/groups.rs";
+const STREAM: &str = "src/protocol/types/transaction/stream/mod.rs";
 
 pub(crate) const STREAM_BUGS: &[Bug] = &[
     one("nodes-share-stream-ids", &[at(ID, "«u64::from(node.0)»", "0")]),

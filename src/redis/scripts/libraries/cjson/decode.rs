@@ -3,9 +3,9 @@
 use memchr::{memchr, memchr2};
 
 use super::JsonSettings;
-use crate::redis::scripts::decimal::{parse_prefix, parse_word};
-use crate::redis::scripts::libraries::native::{MAX_NESTING, ScriptMeter};
-use crate::redis::scripts::libraries::stack::{CallStack, Result};
+use crate::scripts::decimal::{parse_prefix, parse_word};
+use crate::scripts::libraries::native::{MAX_NESTING, ScriptMeter};
+use crate::scripts::libraries::stack::{CallStack, Result};
 
 /// An object begins with room for so many pairs, which saves it from growing three times.
 const RESERVED_PAIRS: u16 = 4;

@@ -1,9 +1,9 @@
 //! `cjson.encode`.
 
 use super::{InvalidNumbers, JsonSettings};
-use crate::redis::scripts::decimal;
-use crate::redis::scripts::libraries::native::{MAX_NESTING, ScriptMeter, TableIndices};
-use crate::redis::scripts::libraries::stack::{CallStack, Result, StackTable, StackValue};
+use crate::scripts::decimal;
+use crate::scripts::libraries::native::{MAX_NESTING, ScriptMeter, TableIndices};
+use crate::scripts::libraries::stack::{CallStack, Result, StackTable, StackValue};
 
 /// Escapes can make a string six times as long, so the meter sees it in pieces of this size.
 const PIECE_BYTES: usize = 16 << 10;

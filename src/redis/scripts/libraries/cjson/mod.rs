@@ -10,8 +10,8 @@ use std::cell::Cell;
 use std::ops::RangeInclusive;
 
 use super::stack::{CallStack, NativeFunction, Result, StackValue};
-use crate::redis::error::shown;
-use crate::redis::scripts::decimal::LUA_DIGITS;
+use crate::error::shown;
+use crate::scripts::decimal::LUA_DIGITS;
 
 const MAX_INT: usize = i32::MAX as usize;
 

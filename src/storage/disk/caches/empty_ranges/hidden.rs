@@ -3,8 +3,9 @@
 
 use std::ops::Range;
 
+use causeway_protocol::causality::WallMs;
+
 use super::Listing;
-use crate::causality::WallMs;
 
 /// Decoding so many records takes a little longer than skipping a run.
 const MIN_RUN: u64 = 16;

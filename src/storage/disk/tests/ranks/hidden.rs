@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use causeway_protocol::types::CollectionType::{Hash, Set, Stream};
+use causeway_protocol::types::{NewId, StreamId, Ttl};
+
 use super::costs::{flush, has_cheap_ranks};
 use super::*;
-use crate::types::CollectionType::{Hash, Set, Stream};
-use crate::types::{NewId, StreamId, Ttl};
 
 const HIDDEN: u16 = 3_000;
 const TTL: Ttl = Ttl::Millis(50);

@@ -2,10 +2,10 @@
 
 use std::ops::Bound::{Excluded, Included};
 
+use causeway_protocol::types::Ttl;
 use fastrand::Rng;
 
 use super::*;
-use crate::types::Ttl;
 
 /// What the clients of one run write.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causeway::replication::CALL;
+use causeway_replication::CALL;
 use reqwest::{Identity, Method};
 use tempfile::TempDir;
 

@@ -1,0 +1,467 @@
+//! All settings, and the layers that their values come from.
+
+use std::ffi::OsString;
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use causeway_util::text;
+use config::{Environment, File, FileFormat, Map, Source, Value, ValueKind};
+
+use super::parse;
+use super::problem::{ConfigProblem, ConfigProblems, nearest};
+
+/// The prefix of all variables. In the file, the names have no prefix and are in lower case.
+const PREFIX: &str = "CAUSEWAY_";
+
+/// The variable that names the configuration file.
+const FILE_VARIABLE: &str = "CAUSEWAY_CONFIG";
+
+/// Commands and `deploy/` use these variables. A node ignores them, and those of the tests (`CAUSEWAY_TEST_…`), so that it can
+/// start from a shell that exports them.
+const IGNORED_VARIABLES: &[&str] = &[
+    "CAUSEWAY_EDGE_NETWORK",
+    "CAUSEWAY_IMAGE",
+    "CAUSEWAY_IMAGES",
+    "CAUSEWAY_JAEGER_IMAGE",
+    "CAUSEWAY_MEMORY",
+    "CAUSEWAY_NODE",
+    "CAUSEWAY_OTLP_ENDPOINT",
+    "CAUSEWAY_PORT_0",
+    "CAUSEWAY_PORT_1",
+    "CAUSEWAY_PORT_2",
+    "CAUSEWAY_PROMETHEUS_IMAGE",
+    "CAUSEWAY_REPLICATION_NETWORK",
+    "CAUSEWAY_SECRET_NAME",
+    "CAUSEWAY_TOKEN",
+    "CAUSEWAY_TOKEN_FILE",
+];
+
+#[derive(Clone, Copy, Debug)]
+pub struct Setting {
+    /// The key in the file. The key `node_id` has the variable `CAUSEWAY_NODE_ID`.
+    pub key: &'static str,
+    /// The value if no other layer has one.
+    pub default: Option<&'static str>,
+    /// The description in `--help` and docs/operating/configuration.md.
+    pub about: &'static str,
+}
+
+impl Setting {
+    /// Returns the name of the setting's variable.
+    pub fn variable(&self) -> String {
+        variable(self.key)
+    }
+}
+
+pub const SETTINGS: &[Setting] = &[
+    setting("node_id", None, "Id of this node, a whole number"),
+    setting("cluster", Some("causeway"), "Name of the cluster; nodes with another name are refused"),
+    setting("peers", None, "All nodes, including this one: 0=http://node0.replication:7000,1=http://... (or https://)"),
+    setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are refused"),
+    setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
+    setting("redis_listen", None, "Address and port for clients of the Redis protocol [default: none]"),
+    setting(
+        "redis_advertise",
+        None,
+        "HOST:PORT by which clients reach the Redis port; turns on the Sentinel name primary",
+    ),
+    setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
+    setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
+    setting("sentinel_names", None, "More names for Sentinel clients, such as mymaster=primary,cache=nearest"),
+    setting("sentinel_listen", None, "Address and port for a Redis Sentinel without data commands [default: none]"),
+    setting("sentinel_advertise", None, "HOST:PORT by which clients reach it [default: the Redis host, with its port]"),
+    setting(
+        "redis_notify_keyspace_events",
+        None,
+        "Keyspace notifications, as Redis's flags, such as KEA [default: none]",
+    ),
+    setting("peer_listen", None, "Address or name, and port, for other nodes [default: the clients' port]"),
+    setting("peer_subnet", None, "Accept peers only at local addresses in this range, such as 172.31.0.0/16"),
+    setting(
+        "secret_file",
+        None,
+        "File with the cluster's secrets, one per line: the first one signs, all are accepted; reloaded when it changes",
+    ),
+    setting(
+        "tokens_file",
+        None,
+        "File with the clients' tokens, NAME SCOPES PREFIXES HASH per line: each client needs a token; reloaded when it changes",
+    ),
+    setting("tls_cert_file", None, "PEM file with this node's certificate chain; all its ports use TLS"),
+    setting("tls_key_file", None, "PEM file with the certificate's key, without a password"),
+    setting("tls_ca_file", None, "PEM file with the certificate authorities that this node trusts for peers"),
+    setting(
+        "hosts",
+        None,
+        "More host names of this node, separated by commas; .edge allows all names that end in it, * any name",
+    ),
+    setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
+    setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
+    setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
+    setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
+    setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
+    setting("max_key_bytes", Some("8192"), "Longest key"),
+    setting("max_value_bytes", Some("8388608"), "Longest value"),
+    setting(
+        "max_request_bytes",
+        Some("16777216"),
+        "Longest request body, Redis command or transaction, at most 134217728",
+    ),
+    setting(
+        "max_result_bytes",
+        None,
+        "Largest write or reply of a Redis command, transaction or script; by default five times the longest request, and at least 83886080",
+    ),
+    setting(
+        "resolve",
+        Some("arrival"),
+        "The value that a plain read shows if there are several: arrival (the last to arrive here) or newest",
+    ),
+    setting(
+        "keep_alive_ms",
+        Some("120000"),
+        "How long a client's connection may be idle; must be longer than in load balancers and connection pools",
+    ),
+    setting("max_connections", Some("4096"), "Maximum open connections on each HTTP port"),
+    setting("redis_max_connections", Some("10240"), "Maximum open connections on the Redis port"),
+    setting("max_script_ms", Some("5000"), "Time limit of a Lua script; other writes wait for it"),
+    setting("max_script_bytes", Some("100663296"), "Memory limit of a Lua script"),
+    setting(
+        "min_free_bytes",
+        Some("1073741824"),
+        "Disk reserve: with less free space, clients can only delete; 0: none",
+    ),
+    setting(
+        "log_max_bytes",
+        Some("1073741824"),
+        "Approximate size limit of the log of writes; a node that lacks older writes gets the whole state",
+    ),
+    setting(
+        "cache_bytes",
+        Some("201326592"),
+        "Memory for caches: 2/9 for frequently read keys, 1/9 for small collections, 3/9 each for versions of keys and for blocks on disk",
+    ),
+    // Tuning: few deployments need the rest.
+    setting("max_entries", Some("250000"), "Maximum number of entries in a write"),
+    setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
+    setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
+    setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
+    setting("max_waiting_ms", Some("250"), "While all writes wait longer than this for the disk, only 64 may wait"),
+    setting("max_bodies_bytes", Some("100663296"), "Memory limit for all HTTP bodies and Redis commands in progress"),
+    setting(
+        "max_answers_bytes",
+        Some("67108864"),
+        "Memory limit for large answers that HTTP and Redis clients have not read yet",
+    ),
+    setting(
+        "max_pubsub_bytes",
+        Some("33554432"),
+        "Memory limit for subscriptions and for messages that subscribers have not read",
+    ),
+    setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
+    setting("max_message_age_ms", Some("60000"), "A message of another node is dropped if it arrives later than this"),
+    setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
+    setting(
+        "digest_interval_ms",
+        Some("500"),
+        "Interval at which idle peers are asked what they have; longer with more than eight peers",
+    ),
+    setting("max_delivery_buffer_ops", Some("65536"), "Maximum received writes that wait for their dependencies"),
+    setting("max_delivery_buffer_bytes", Some("67108864"), "Memory limit for writes that wait for their dependencies"),
+];
+
+const fn setting(key: &'static str, default: Option<&'static str>, about: &'static str) -> Setting {
+    Setting { key, default, about }
+}
+
+/// The sources of a configuration, except for the file.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigSources {
+    /// The process's environment.
+    pub environment: Vec<(OsString, OsString)>,
+    /// The arguments of the node, if the command line has any.
+    pub arguments: Option<Arguments>,
+    /// Whether the log goes to a terminal.
+    pub terminal: bool,
+}
+
+/// The arguments in `causeway ID PORT PEER_PORTS`, not parsed yet.
+#[derive(Clone, Debug)]
+pub struct Arguments {
+    pub id: String,
+    pub port: String,
+    pub peer_ports: String,
+}
+
+/// The unparsed values of all layers, and the problems found so far. If a value is invalid, the method that parses it
+/// records a problem and returns `None`.
+pub(super) struct MergedValues {
+    /// The `origin` of a value is the setting's name as the user wrote it. Defaults have none.
+    merged: Map<String, Value>,
+    problems: Vec<ConfigProblem>,
+    /// Problems that do not prevent the start.
+    pub(super) warnings: Vec<String>,
+    pub(super) has_arguments: bool,
+}
+
+impl MergedValues {
+    /// Merges the layers. If several layers have a value for a key, the last one wins.
+    pub(super) fn collect(input: &ConfigSources) -> Self {
+        let mut problems = Vec::new();
+        let mut warnings = Vec::new();
+        let environment = environment(&input.environment, &mut problems, &mut warnings);
+        let file = input.environment.iter().find(|(name, value)| name == FILE_VARIABLE && !value.is_empty());
+        let file = file.and_then(|(_, path)| file_layer(path, &mut problems)).unwrap_or_default();
+        let defaults =
+            SETTINGS.iter().filter_map(|setting| Some((setting.key.to_owned(), Value::new(None, setting.default?))));
+        let arguments = input.arguments.iter().flat_map(argument_layer);
+        let merged = defaults.chain(file).chain(environment).chain(arguments).collect();
+        Self { merged, problems, warnings, has_arguments: input.arguments.is_some() }
+    }
+
+    /// Returns the result, or all problems if there are any.
+    pub(super) fn finish<T>(mut self, result: Option<T>) -> Result<T, ConfigProblems> {
+        // An unreadable file may contain the missing settings, so don't report them as missing.
+        if self.problems.iter().any(|problem| matches!(problem, ConfigProblem::File { .. })) {
+            self.problems.retain(|problem| !matches!(problem, ConfigProblem::Missing { .. }));
+        }
+        match result {
+            Some(result) if self.problems.is_empty() => Ok(result),
+            _ => Err(ConfigProblems(self.problems)),
+        }
+    }
+
+    /// Parses a string setting that has a default.
+    pub(super) fn text<T>(&mut self, key: &str, parse: fn(&str) -> Result<T, String>) -> Option<T> {
+        let parsed = self.optional_text(key, parse)?;
+        Some(parsed.expect("a setting with a default is in some layer"))
+    }
+
+    /// Parses an optional string setting. Returns `Some(None)` if it is not set.
+    pub(super) fn optional_text<T>(&mut self, key: &str, parse: fn(&str) -> Result<T, String>) -> Option<Option<T>> {
+        let Some(value) = self.merged.get(key) else { return Some(None) };
+        let parsed = match &value.kind {
+            ValueKind::String(text) => parse(text),
+            // Only the file has other types. A number or a list is not converted to a text.
+            _ => Err("a text in quotes".to_owned()),
+        };
+        match parsed {
+            Ok(parsed) => Some(Some(parsed)),
+            Err(expected) => self.invalid(key, &expected),
+        }
+    }
+
+    /// Parses a required number. A number of bytes may have a unit.
+    pub(super) fn number(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
+        let is_size = key.contains("_bytes");
+        let form = if is_size { "in bytes or with a unit, such as 256Mi or 1GB" } else { "without leading zeros" };
+        let expected = format!("a whole number from {} to {}, {form}", range.start(), range.end());
+        let text = as_text(self.required(key, &expected)?);
+        let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
+        let number = number.filter(|number| range.contains(number));
+        number.or_else(|| self.invalid(key, &expected))
+    }
+
+    /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.
+    pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
+        self.number(key, range).unwrap_or(0)
+    }
+
+    pub(super) fn optional_limit(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
+        self.merged.contains_key(key).then(|| self.limit(key, range))
+    }
+
+    /// Parses a switch that has a default.
+    pub(super) fn switch(&mut self, key: &str) -> Option<bool> {
+        const EXPECTED: &str = "1, true, yes or on; or 0, false, no or off";
+        match self.required(key, EXPECTED)?.kind.to_string().to_ascii_lowercase().as_str() {
+            "1" | "true" | "yes" | "on" => Some(true),
+            "0" | "false" | "no" | "off" => Some(false),
+            _ => self.invalid(key, EXPECTED),
+        }
+    }
+
+    fn required(&mut self, key: &str, expected: &str) -> Option<&Value> {
+        if !self.merged.contains_key(key) {
+            self.problems.push(ConfigProblem::Missing { name: variable(key), expected: expected.to_owned() });
+        }
+        self.merged.get(key)
+    }
+
+    /// Parses an optional list. The list is empty if the setting is not set.
+    pub(super) fn optional_list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
+        if self.merged.contains_key(key) { self.list(key, expected) } else { Some(Vec::new()) }
+    }
+
+    /// Parses a required list: a TOML array, or a string with commas. Trims each part, and drops empty parts.
+    pub(super) fn list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
+        let value = self.required(key, expected)?;
+        let parts = match &value.kind {
+            ValueKind::Array(parts) => parts.iter().map(as_text).collect::<Option<Vec<_>>>(),
+            _ => as_text(value).map(|text| text.split(',').map(str::to_owned).collect()),
+        };
+        let Some(parts) = parts else { return self.invalid(key, expected) };
+        let parts = parts.into_iter().map(|part| part.trim().to_owned());
+        Some(parts.filter(|part| !part.is_empty()).collect())
+    }
+
+    /// Records a problem for each part of a list that `check` rejects. The error of `check` says what it expected.
+    pub(super) fn check_each(
+        &mut self,
+        key: &str,
+        parts: &[String],
+        mut check: impl FnMut(&str) -> Result<(), &'static str>,
+    ) -> Option<()> {
+        let mut outcome = Some(());
+        for part in parts {
+            if let Err(expected) = check(part) {
+                outcome = self.invalid_part(key, part, expected);
+            }
+        }
+        outcome
+    }
+
+    /// Records that the value of `key` is invalid, and returns `None`.
+    pub(super) fn invalid<T>(&mut self, key: &str, expected: &str) -> Option<T> {
+        let value = self.merged.get(key).map(|value| value.kind.to_string()).unwrap_or_default();
+        self.invalid_part(key, if key.ends_with("_file") { shown_path(&value) } else { &value }, expected)
+    }
+
+    /// Records that one part of a value is invalid, and returns `None`.
+    fn invalid_part<T>(&mut self, key: &str, part: &str, expected: &str) -> Option<T> {
+        let origin = self.merged.get(key).and_then(Value::origin);
+        let name = origin.map_or_else(|| variable(key), str::to_owned);
+        self.problems.push(ConfigProblem::Invalid { name, value: part.to_owned(), expected: expected.to_owned() });
+        None
+    }
+}
+
+/// Returns the text of a string or an integer, and `None` for the other types of TOML.
+fn as_text(value: &Value) -> Option<String> {
+    matches!(value.kind, ValueKind::String(_) | ValueKind::I64(_)).then(|| value.kind.to_string())
+}
+
+/// Returns a path for an error message. Hides a value that does not look like a path: the user may have set the secret
+/// itself instead of its file name.
+fn shown_path(path: &str) -> &str {
+    const SHORT: usize = 16;
+    let is_path = path.len() < SHORT || path.starts_with(['/', '.']) || Path::new(path).exists();
+    if is_path { path } else { "(not shown: there is no such file, and the value may be a secret)" }
+}
+
+fn variable(key: &str) -> String {
+    format!("{PREFIX}{}", key.to_uppercase())
+}
+
+/// One layer: values by key, each with the setting's name as its `origin`.
+type Layer = Map<String, Value>;
+
+/// Keeps the values with known keys, and records a problem for each other key.
+fn known_settings(values: Layer, name: impl Fn(&str) -> String, problems: &mut Vec<ConfigProblem>) -> Layer {
+    let mut known = Map::new();
+    let mut unknown = Vec::new();
+    for (key, value) in values {
+        if SETTINGS.iter().any(|setting| setting.key == key) {
+            known.insert(key.clone(), Value::new(Some(&name(&key)), value.kind));
+        } else {
+            let nearest = nearest(&key, SETTINGS.iter().map(|setting| setting.key)).map(&name);
+            unknown.push(ConfigProblem::Unknown { name: name(&key), nearest });
+        }
+    }
+    // The map has a random order. Sorting makes the output the same at every start.
+    unknown.sort_by_key(ToString::to_string);
+    problems.extend(unknown);
+    known
+}
+
+/// Returns the layer of the environment. Empty variables count as not set.
+fn environment(
+    environment: &[(OsString, OsString)],
+    problems: &mut Vec<ConfigProblem>,
+    warnings: &mut Vec<String>,
+) -> Layer {
+    let mut texts = Map::new();
+    let services = linked_services(environment);
+    for (name, value) in environment {
+        let is_ours = |name: &&str| {
+            name.starts_with(PREFIX)
+                && *name != FILE_VARIABLE
+                && !IGNORED_VARIABLES.contains(name)
+                && !name.starts_with("CAUSEWAY_TEST_")
+                && !services.iter().any(|service| is_service_link(name, service))
+        };
+        let Some(name) = name.to_str().filter(is_ours) else { continue };
+        match value.to_str() {
+            Some(text) => {
+                let trimmed = without_wrapping(name, text);
+                if trimmed != text {
+                    warnings.push(format!("{name} is {text:?}: taken as '{trimmed}'"));
+                }
+                texts.insert(name.to_owned(), trimmed.to_owned());
+            }
+            None => problems.push(ConfigProblem::Invalid {
+                name: name.to_owned(),
+                value: value.to_string_lossy().into_owned(),
+                expected: "UTF-8".to_owned(),
+            }),
+        }
+    }
+    let source = Environment::with_prefix("CAUSEWAY").ignore_empty(true).source(Some(texts));
+    let values = source.collect().expect("every value is a text");
+    known_settings(values, variable, problems)
+}
+
+/// Removes the blanks, the carriage return and the quotes that `docker run --env-file` and other tools leave around a
+/// value. A path that exists exactly as written stays unchanged: it may be a directory that has the node's data.
+fn without_wrapping<'t>(name: &str, text: &'t str) -> &'t str {
+    let is_path = name.ends_with("_DIR") || name.ends_with("_FILE");
+    if is_path && Path::new(text).exists() {
+        return text;
+    }
+    let text = text.trim();
+    let quoted = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    quoted('"').or_else(|| quoted('\'')).unwrap_or(text).trim()
+}
+
+/// Kubernetes sets variables for each service in every container. Returns the prefixes of these variables, such as
+/// `CAUSEWAY` for a service called causeway.
+fn linked_services(environment: &[(OsString, OsString)]) -> Vec<&str> {
+    let names = environment.iter().filter_map(|(name, _)| name.to_str());
+    names.filter_map(|name| name.strip_suffix("_SERVICE_HOST")).collect()
+}
+
+/// Whether a variable describes this service: `X_SERVICE_HOST`, `X_PORT`, `X_PORT_8000_TCP_ADDR` and others.
+fn is_service_link(name: &str, service: &str) -> bool {
+    let rest = name.strip_prefix(service);
+    rest.is_some_and(|rest| rest.starts_with("_SERVICE_") || rest == "_PORT" || rest.starts_with("_PORT_"))
+}
+
+fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Layer> {
+    let shown = shown_path(&path.to_string_lossy()).to_owned();
+    let file = fs::read(path).map_err(|error| error.to_string());
+    // Pass the text to the `config` crate. Given the path of a missing file, the crate would try similar names.
+    let values = file.and_then(|bytes| {
+        let text = text::decode(&bytes).map_err(|error| format!("it {error}"))?;
+        File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml)
+            .collect()
+            .map_err(|error| text::toml_fault(&text, &error.to_string()))
+    });
+    match values {
+        Ok(values) => Some(known_settings(values, |key| format!("{key} (in {shown})"), problems)),
+        Err(problem) => {
+            problems.push(ConfigProblem::File { path: shown, problem });
+            None
+        }
+    }
+}
+
+fn argument_layer(arguments: &Arguments) -> Layer {
+    let Arguments { id, port, peer_ports } = arguments;
+    let argument = |key: &str, name: &str, value: &str| (key.to_owned(), Value::new(Some(&name.to_owned()), value));
+    Layer::from([
+        argument("node_id", "ID", id),
+        argument("listen", "PORT", port),
+        argument("peers", "PEER_PORTS", peer_ports),
+    ])
+}

@@ -1,0 +1,347 @@
+//! The configuration has four layers: defaults, file, environment, command line. Each overrides the ones before it.
+//!
+//! [`load`] returns one [`Config`]. `main` splits it into small option structs for the parts of the node.
+//! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
+//! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
+
+mod hosts;
+mod layers;
+mod ordered;
+mod parse;
+mod peers;
+mod problem;
+mod protection;
+mod sentinel_names;
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use causeway_net::security::auth::{Secrets, Tokens};
+use causeway_net::security::secrets::TlsFiles;
+use causeway_net::security::tls::TlsMaterial;
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::types::EventFlags;
+use ipnet::IpNet;
+use layers::MergedValues;
+pub use layers::{Arguments, ConfigSources, SETTINGS, Setting};
+pub use peers::PeerAddress;
+pub use problem::{ConfigProblem, ConfigProblems};
+pub use sentinel_names::SentinelAliases;
+
+/// The configuration of a node.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The id of this node.
+    pub node: NodeId,
+    /// The cluster's name.
+    pub cluster: String,
+    /// The other configured nodes, in the list's order.
+    pub peers: Vec<PeerAddress>,
+    /// Nodes that were removed from the cluster for good.
+    pub removed: BTreeSet<NodeId>,
+    /// The address at which this node serves clients.
+    pub listen: SocketAddr,
+    /// The address at which this node speaks the Redis protocol, if it does.
+    pub redis_listen: Option<SocketAddr>,
+    /// The host and the port by which clients reach it.
+    pub redis_advertise: Option<(String, u16)>,
+    /// `None` if no database is ordered.
+    pub ordered: Option<OrderedSettings>,
+    /// The address of the port that is only a Sentinel, if there is one.
+    pub sentinel_listen: Option<SocketAddr>,
+    /// The host and the port by which clients reach it.
+    pub sentinel_advertise: Option<(String, u16)>,
+    pub sentinel_aliases: SentinelAliases,
+    /// The keyspace notifications at the start.
+    pub event_flags: EventFlags,
+    pub peer_listen: PeerListen,
+    /// The directory with this node's data.
+    pub data_dir: PathBuf,
+    /// The log filter, such as `info` or `causeway=debug,warn`.
+    pub log: String,
+    pub logs_json: bool,
+    /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
+    pub traces_url: Option<String>,
+    pub limits: Limits,
+    pub replication: Replication,
+    pub waiting: AdmissionBounds,
+    /// Whether a plain read returns the newest of several values instead of the one that arrived last.
+    pub shows_newest: bool,
+    /// How long a client's connection may be idle, in milliseconds.
+    pub keep_alive_ms: u64,
+    /// How many connections each HTTP listener may have.
+    pub max_connections: usize,
+    pub redis_max_connections: usize,
+    /// The largest write and the largest reply of a Redis command.
+    pub max_result_bytes: usize,
+    pub max_script_ms: u64,
+    pub max_script_bytes: usize,
+    /// How many bytes the bodies of all requests in progress may have together.
+    pub max_bodies_bytes: usize,
+    /// How many bytes of large answers may wait for clients to read them.
+    pub max_answers_bytes: usize,
+    /// How many bytes subscriptions and unread messages may take.
+    pub max_pubsub_bytes: usize,
+    /// The disk reserve: if fewer bytes of the disk are free, the node refuses writes. 0 disables this.
+    pub min_free_bytes: u64,
+    /// About how many bytes the log may take on disk.
+    pub max_log_bytes: u64,
+    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for the versions of keys,
+    /// and the rest for blocks of the storage engine.
+    pub cache_bytes: u64,
+    /// The file with the cluster's secrets, and its content at the start.
+    pub secrets: Option<(PathBuf, Secrets)>,
+    /// The file with the clients' tokens, and its content at the start.
+    pub tokens: Option<(PathBuf, Tokens)>,
+    /// The configured files for TLS, and their content at the start.
+    pub tls: (TlsFiles, Arc<TlsMaterial>),
+    /// Host names that this node accepts in requests, in addition to those that every node accepts.
+    pub hosts: Vec<String>,
+    /// Problems that do not prevent the start; `main` logs them.
+    pub warnings: Vec<String>,
+}
+
+/// Where this node serves peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerListen {
+    /// At the same address as clients.
+    WithClients,
+    /// At a separate address.
+    Address {
+        address: SocketAddr,
+        /// If set, the node drops connections whose local address is outside this subnet.
+        subnet: Option<IpNet>,
+    },
+    /// At the addresses of a host name. The node listens on all addresses, and drops a connection unless the name
+    /// resolves to its local address. So peers can use only the name's network, even if addresses change.
+    Name { host: String, port: u16 },
+}
+
+impl fmt::Display for PeerListen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WithClients => f.write_str("with the clients"),
+            Self::Address { address, subnet: None } => address.fmt(f),
+            Self::Address { address, subnet: Some(subnet) } => write!(f, "{address} in {subnet}"),
+            Self::Name { host, port } => write!(f, "{host}:{port}"),
+        }
+    }
+}
+
+/// Limits for client requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The longest key.
+    pub key_bytes: usize,
+    /// The longest value.
+    pub value_bytes: usize,
+    /// The longest request body.
+    pub request_bytes: usize,
+    /// How many entries a write may have.
+    pub entries: usize,
+    /// How many siblings a key may have after a write with a causal context.
+    pub siblings: usize,
+}
+
+/// Limits for requests that wait for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AdmissionBounds {
+    /// How many writes and pushes may wait at once.
+    pub requests: usize,
+    /// How many bytes of keys and values the waiting requests may have together.
+    pub bytes: usize,
+    /// While all writes wait longer than this many milliseconds, the node lets fewer of them wait.
+    pub ms: u64,
+}
+
+/// Options for the replication between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replication {
+    /// If a peer receives no ops of a third node for this long, this node forwards them.
+    pub forward_after_ms: u64,
+    /// How often this node asks an idle peer which ops it has.
+    pub digest_interval_ms: u64,
+    /// How many ops may wait in the delivery buffer.
+    pub delivery_buffer_ops: usize,
+    /// The memory for the ops in the delivery buffer.
+    pub delivery_buffer_bytes: usize,
+    /// How many bytes per second a state transfer may send to one peer; 0: no limit.
+    pub state_bytes_per_second: u64,
+    /// A peer's message is dropped if it is older than this when it arrives.
+    pub max_message_age_ms: u64,
+}
+
+/// The longest key that the format of ops can hold.
+const LONGEST_KEY_BYTES: u64 = 65_534;
+
+/// Reads and checks the whole configuration, including the file that `CAUSEWAY_CONFIG` names.
+pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
+    let mut values = MergedValues::collect(input);
+    let config = take_config(&mut values, input.terminal);
+    values.finish(config)
+}
+
+fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
+    let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
+    let cluster = values.text("cluster", parse::name);
+    let listen = take_listen(values);
+    let (redis_listen, redis_advertise) = take_redis_addresses(values);
+    let (sentinel_listen, sentinel_advertise) = take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
+    let peer_listen = take_peer_listen(values);
+    let own_port = match &peer_listen {
+        Some(PeerListen::Address { address, .. }) => Some(address.port()),
+        Some(PeerListen::Name { port, .. }) => Some(*port),
+        Some(PeerListen::WithClients) => listen.map(|address| address.port()),
+        None => None,
+    };
+    let tls = tls::take(values);
+    let protection = protection::take(values);
+    if let (Some(protection), Some(tls)) = (&protection, &tls) {
+        protection.check(values, listen, redis_listen, sentinel_listen, peer_listen.as_ref(), tls);
+    }
+    let peers = peers::take(values, node, own_port, tls.as_ref());
+    let removed = peers::take_removed(values, node, peers.as_deref());
+    let hosts = hosts::take(values, node, peer_listen.as_ref());
+    let data_dir = values.optional_text("data_dir", parse::path);
+    let limits = take_limits(values);
+    Some(Config {
+        log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
+        logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!terminal),
+        traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
+        limits,
+        replication: take_replication(values),
+        waiting: take_waiting(values),
+        shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
+        keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
+        max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
+        redis_listen,
+        redis_advertise,
+        ordered: ordered::take(values, redis_listen.is_some(), peers.as_deref()),
+        sentinel_listen,
+        sentinel_advertise,
+        sentinel_aliases: sentinel_names::take(values).unwrap_or_default(),
+        event_flags: values
+            .optional_text("redis_notify_keyspace_events", parse::event_flags)
+            .flatten()
+            .unwrap_or_default(),
+        redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
+        max_result_bytes: take_result_bytes(values, limits),
+        max_script_ms: values.limit("max_script_ms", 10..=60_000),
+        max_script_bytes: values.limit("max_script_bytes", 1 << 20..=1 << 30) as usize,
+        max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
+        max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
+        max_pubsub_bytes: values.limit("max_pubsub_bytes", 1 << 20..=1 << 36) as usize,
+        min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
+        max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
+        cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),
+        warnings: std::mem::take(&mut values.warnings),
+        // Read every setting before the first `?`, so that the user sees all problems at once.
+        node: node?,
+        cluster: cluster?,
+        peers: peers?,
+        removed: removed?,
+        listen: listen?,
+        peer_listen: peer_listen?,
+        data_dir: data_dir?.unwrap_or(PathBuf::from("causeway-data").join(node?.to_string())),
+        secrets: protection.as_ref()?.secrets.clone(),
+        tokens: protection?.tokens,
+        tls: tls?,
+        hosts: hosts?,
+    })
+}
+
+/// Reads only the settings that a health check needs: the address for clients, and the path of the certificate.
+pub fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), ConfigProblems> {
+    let mut values = MergedValues::collect(input);
+    let listen = take_listen(&mut values);
+    let certificate = values.optional_text("tls_cert_file", parse::path);
+    values.finish(listen.zip(certificate))
+}
+
+fn take_listen(values: &mut MergedValues) -> Option<SocketAddr> {
+    let parse = if values.has_arguments { parse::port_argument } else { parse::address };
+    values.text("listen", parse)
+}
+
+fn take_redis_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
+    let listen = values.optional_text("redis_listen", parse::address);
+    match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
+        // No error, because an override of docker-compose.yml may only close the port.
+        (Some(None), Some(_)) => {
+            values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
+            (None, None)
+        }
+        (listen, advertise) => (listen.flatten(), advertise),
+    }
+}
+
+/// `redis` is the advertised address of the Redis port, which the Sentinel port tells its clients.
+fn take_sentinel_addresses(
+    values: &mut MergedValues,
+    redis: Option<&(String, u16)>,
+) -> Option<(SocketAddr, (String, u16))> {
+    let advertise = values.optional_text("sentinel_advertise", parse::client_address).flatten();
+    let Some(listen) = values.optional_text("sentinel_listen", parse::address)? else {
+        let warning = "CAUSEWAY_SENTINEL_ADVERTISE has no effect without CAUSEWAY_SENTINEL_LISTEN";
+        values.warnings.extend(advertise.map(|_| warning.to_owned()));
+        return None;
+    };
+    let Some((host, _)) = redis else {
+        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE beside it");
+    };
+    Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
+}
+
+fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
+    let listen = values.optional_text("peer_listen", parse::peer_listen)?;
+    let subnet = values.optional_text("peer_subnet", parse::subnet)?;
+    match (listen.unwrap_or(PeerListen::WithClients), subnet) {
+        (listen, None) => Some(listen),
+        (PeerListen::Address { address, .. }, subnet) => Some(PeerListen::Address { address, subnet }),
+        (PeerListen::WithClients | PeerListen::Name { .. }, Some(_)) => {
+            values.invalid("peer_subnet", "that CAUSEWAY_PEER_LISTEN is set too, to ADDRESS:PORT")
+        }
+    }
+}
+
+/// The default has room for all that the longest request can ask to write.
+fn take_result_bytes(values: &mut MergedValues, limits: Limits) -> usize {
+    let configured = values.optional_limit("max_result_bytes", 1 << 16..=640 << 20);
+    configured.map_or((5 * limits.request_bytes).max(80 << 20), |bytes| bytes as usize)
+}
+
+fn take_limits(values: &mut MergedValues) -> Limits {
+    Limits {
+        key_bytes: values.limit("max_key_bytes", 1..=LONGEST_KEY_BYTES) as usize,
+        value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
+        request_bytes: values.limit("max_request_bytes", 1 << 10..=128 << 20) as usize,
+        entries: values.limit("max_entries", 1..=4_000_000) as usize,
+        siblings: values.limit("max_siblings", 1..=10_000) as usize,
+    }
+}
+
+fn take_waiting(values: &mut MergedValues) -> AdmissionBounds {
+    AdmissionBounds {
+        requests: values.limit("max_waiting", 1..=1_000_000) as usize,
+        bytes: values.limit("max_waiting_bytes", 1 << 20..=1 << 36) as usize,
+        ms: values.limit("max_waiting_ms", 1..=600_000),
+    }
+}
+
+fn take_replication(values: &mut MergedValues) -> Replication {
+    Replication {
+        forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
+        digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
+        max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
+        delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
+        delivery_buffer_bytes: values.limit("max_delivery_buffer_bytes", 1 << 20..=1 << 36) as usize,
+        state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
+    }
+}

@@ -1,0 +1,120 @@
+//! Checks that a node without protection listens only on its own machine, unless the user sets `CAUSEWAY_INSECURE`.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use causeway_net::security::auth::{Secrets, Tokens};
+use causeway_net::security::secrets::{self, SecretsError};
+
+use super::layers::MergedValues;
+use super::parse;
+use super::tls::TlsSettings;
+use super::{PeerListen, tls};
+
+const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anybody who can connect to an \
+     unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE. If peers have a separate \
+     port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE is enough, or CAUSEWAY_TOKENS_FILE for the client port \
+     only. CAUSEWAY_INSECURE=1 turns this check off";
+
+const NO_TOKENS: &str = "and this node has no tokens: anybody who can connect can read and write all keys. Set \
+     CAUSEWAY_TOKENS_FILE to admit only your clients";
+
+/// The files that protect a node, and their content.
+#[derive(Debug)]
+pub(super) struct Protection {
+    pub(super) secrets: Option<(PathBuf, Secrets)>,
+    pub(super) tokens: Option<(PathBuf, Tokens)>,
+    insecure: bool,
+}
+
+const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
+const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as 'causeway token' makes them";
+
+/// Reads both files. Returns `None` after recording a problem.
+pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
+    // All settings are read before the first `?`, so that every problem is reported.
+    let insecure = values.switch("insecure");
+    let secrets = read(values, "secret_file", SECRETS, secrets::read);
+    let tokens = read(values, "tokens_file", TOKENS, secrets::read_tokens);
+    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? })
+}
+
+/// Reads a file if one is configured. Returns `None` after recording a problem.
+fn read<T>(
+    values: &mut MergedValues,
+    key: &'static str,
+    expected: &str,
+    read: fn(&Path) -> Result<T, SecretsError>,
+) -> Option<Option<(PathBuf, T)>> {
+    let Some(path) = values.optional_text(key, parse::path)? else { return Some(None) };
+    match read(&path) {
+        Ok(found) => Some(Some((path, found))),
+        Err(error) => values.invalid(key, &format!("{expected}; it {}", file_fault(&path, &error))),
+    }
+}
+
+/// Describes why a file can't be used. People expect a relative path to start at the configuration file.
+pub(super) fn file_fault(path: &Path, error: &SecretsError) -> String {
+    match error {
+        SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {
+            format!("{error}. The path is relative: start the node in the directory where it begins")
+        }
+        _ => error.to_string(),
+    }
+}
+
+impl Protection {
+    /// Records a problem for each unprotected listener that other machines can reach. With `CAUSEWAY_INSECURE=1`, it
+    /// only adds a warning. It also warns of a port that is protected against false peers, but admits all clients.
+    pub(super) fn check(
+        &self,
+        values: &mut MergedValues,
+        listen: Option<SocketAddr>,
+        redis: Option<SocketAddr>,
+        sentinel: Option<SocketAddr>,
+        peers: Option<&PeerListen>,
+        tls: &TlsSettings,
+    ) {
+        // Peers have no tokens, so tokens protect a listener only if it serves no peers.
+        let only_clients = !matches!(peers, Some(PeerListen::WithClients));
+        let is_protected = self.secrets.is_some() || (tls::requires_peer_certificates(tls) && only_clients);
+        if is_protected && self.tokens.is_none() {
+            for (setting, address) in [("CAUSEWAY_LISTEN", listen), ("CAUSEWAY_REDIS_LISTEN", redis)] {
+                let open = address.filter(|address| !is_local(*address));
+                values.warnings.extend(open.map(|address| format!("{setting} is {address}, {NO_TOKENS}")));
+            }
+        }
+        let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);
+        let clients = listen.filter(|listen| !clients_allowed && !is_local(*listen)).map(|listen| listen.to_string());
+        let redis_allowed = is_protected || self.tokens.is_some();
+        let [redis, sentinel] = [redis, sentinel]
+            .map(|port| port.filter(|listen| !redis_allowed && !is_local(*listen)).map(|listen| listen.to_string()));
+        let peers = peers.filter(|listen| !is_protected && !are_local(listen)).map(PeerListen::to_string);
+        for (key, address) in
+            [("listen", clients), ("redis_listen", redis), ("sentinel_listen", sentinel), ("peer_listen", peers)]
+        {
+            let Some(address) = address else { continue };
+            if self.insecure {
+                let warning = "anybody who can connect can read and write all keys, and can act as a peer";
+                values.warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
+            } else {
+                values.invalid::<()>(key, EXPECTED_PROTECTION);
+            }
+        }
+    }
+}
+
+fn is_local(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
+}
+
+fn are_local(peers: &PeerListen) -> bool {
+    match peers {
+        // The check of the clients' address covers this case.
+        PeerListen::WithClients => true,
+        PeerListen::Address { address, .. } => is_local(*address),
+        // For any other name, the node listens on all addresses, and the name may resolve to others later.
+        PeerListen::Name { host, .. } => host.eq_ignore_ascii_case("localhost"),
+    }
+}

@@ -1,0 +1,368 @@
+//! The command line, and the commands that are clients of nodes.
+//!
+//! The arguments of a node are passed on unparsed: `config` checks them together with the other settings, so that it
+//! reports all problems at once. [`run`] executes commands as any other client would. Only results go to
+//! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`). This module must
+//! not import the node or its servers.
+
+mod add;
+mod backup;
+mod client;
+mod completions;
+pub mod config;
+mod copy;
+mod delete;
+mod drain;
+mod failure;
+mod get;
+mod healthcheck;
+mod init;
+mod keys;
+mod members;
+mod nodes;
+mod output;
+mod receipt;
+mod secret;
+mod session;
+mod set;
+mod status;
+mod token;
+mod touch;
+mod value;
+mod verify;
+mod watch;
+mod write;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Args, Parser, Subcommand};
+use failure::CliError;
+pub use nodes::{EnvironmentNode, NodeLookup};
+use tokio::runtime;
+
+const AFTER_HELP: &str = "\
+Without arguments a node is configured by its environment (--help lists the variables).
+
+Examples:
+  causeway set greeting hello        writes a key at the node of this environment, else at 127.0.0.1:8000
+  causeway status --node node1:8000  shows the cluster as that node knows it
+  causeway init HOST1 HOST2 HOST3    writes the files for a cluster on three machines
+  causeway 0 8000 8000               one node
+  causeway 0 8000 '8000,8001' &      two nodes on this machine
+  causeway 1 8001 '8000,8001' &";
+
+const WRITE_EXIT_CODES: &str = "\
+Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, 3 no answer (the message \
+says if the write may have been made) or a refusal";
+
+/// A replicated key-value store that never refuses a write.
+#[derive(Debug, Parser)]
+#[command(name = "causeway", version, after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
+pub struct CommandLine {
+    /// The command to run instead of a node.
+    #[command(subcommand)]
+    pub command: Option<CliCommand>,
+    /// The node to run, if the command line describes one.
+    #[command(flatten)]
+    pub node: Option<NodeArguments>,
+}
+
+/// The arguments of a node whose peers are all on this machine.
+#[derive(Clone, Debug, Args)]
+#[group(requires_all = ["id", "port", "peer_ports"])]
+pub struct NodeArguments {
+    /// The id of this node, a whole number.
+    #[arg(required = false)]
+    pub id: String,
+    /// The port on which this node listens, at 127.0.0.1.
+    #[arg(required = false)]
+    pub port: String,
+    /// The ports of all nodes, including this one, separated by commas: '8000,8001'.
+    #[arg(required = false)]
+    pub peer_ports: String,
+}
+
+/// The command to run instead of a node.
+#[derive(Clone, Debug, Subcommand)]
+pub enum CliCommand {
+    /// Prints the value of a key
+    ///
+    /// Prints the bytes of the value and nothing else. On a terminal, it also ends the line.
+    #[command(after_help = "Exit codes: 0 found, 1 no such key, 2 wrong command line, 3 no answer or a refusal")]
+    Get(get::GetArgs),
+    /// Writes and deletes keys, all or none
+    ///
+    /// Prints the write's dot, which is its name on every node.
+    #[command(after_help = WRITE_EXIT_CODES)]
+    Set(set::SetArgs),
+    /// Gives keys another time to live, without writing their values
+    ///
+    /// A touch never undoes a write or a delete at another node. Prints the write's dot.
+    #[command(after_help = "Exit codes: 0 touched, 1 a key has no value (the others are touched) or too few nodes \
+                      acknowledged, 2 wrong command line, 3 no answer or a refusal")]
+    Touch(touch::TouchArgs),
+    /// Adds to a counter
+    ///
+    /// A counter starts at 0. Prints the sum, as far as the node knows the adds of other nodes.
+    #[command(after_help = WRITE_EXIT_CODES)]
+    Add(add::AddArgs),
+    /// Deletes keys, or all keys with a prefix
+    ///
+    /// Deletes the named keys in one write, and prints its dot. A prefix may take several writes; the command then
+    /// prints the number of keys.
+    #[command(after_help = WRITE_EXIT_CODES)]
+    Delete(delete::DeleteArgs),
+    /// Lists keys, one per line
+    ///
+    /// The keys are sorted by their bytes. The command reads them page by page: if a key is written meanwhile, only
+    /// later pages show the change.
+    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
+    Keys(keys::ListArgs),
+    /// Lists the keys that have several values, with these values
+    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
+    Conflicts(keys::ConflictsArgs),
+    /// Shows which nodes have a write, and why the others lack it
+    #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer, a refusal or no such write")]
+    Receipt(receipt::ReceiptArgs),
+    /// Shows all nodes and the links between them, as one node knows them
+    ///
+    /// Prints one line for each node and one for each direction between two nodes: whether the link is up, how much
+    /// data waits for it, how long writes take, and how old this information is.
+    #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer or a refusal")]
+    Status(status::StatusArgs),
+    /// Compares the nodes' lists of members
+    ///
+    /// Prints one line for each node: its list, the nodes that it has as removed, the nodes that send to it and are not
+    /// in its list, and whether it is draining. Then it prints where nodes disagree.
+    #[command(after_help = "Exit codes: 0 they agree, 1 they disagree or a node has never answered, 2 wrong command \
+                      line, 3 no answer or a refusal")]
+    Members(members::MembersArgs),
+    /// Prepares a node to leave the cluster: stops its writes, and waits until the other nodes have all its data
+    ///
+    /// The node still serves reads and replicates. A restart ends the draining, as --undo does.
+    #[command(
+        after_help = "Exit codes: 0 every other configured node has all its data (or the node accepts writes, with \
+                      --undo), 1 some nodes still lack data, 2 wrong command line, 3 no answer or a refusal"
+    )]
+    Drain(drain::DrainArgs),
+    /// Prints changes as they become visible on a node
+    ///
+    /// Prints one line for each key. If the connection breaks, the command connects again and continues after the last
+    /// change. Ctrl-C ends it.
+    #[command(
+        after_help = "Exit codes: 0 ended by Ctrl-C or because nobody reads the output, 2 wrong command line, 3 no \
+                      answer at the start, or the node no longer has the next changes"
+    )]
+    Watch(watch::WatchArgs),
+    /// Checks that nodes hold the same data, byte for byte
+    ///
+    /// Nodes that have the same writes must have the same data. If they differ, the command names the keys. While nodes
+    /// lack writes of each other, it repeats the comparison.
+    #[command(
+        after_help = "Exit codes: 0 equal, 1 they differ, 2 wrong command line, 3 could not be compared: no answer, or \
+                      the nodes still have different writes"
+    )]
+    Verify(verify::VerifyArgs),
+    /// Saves the whole state of a node, as of one instant, in a file
+    ///
+    /// The node stays in service. The command checks every byte, and the file gets its name only when it is complete
+    /// and on disk.
+    #[command(
+        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged or not a backup, 2 wrong command line or \
+                      FILE exists, 3 no answer or a refusal, or a file can't be read or written"
+    )]
+    Backup(backup::BackupArgs),
+    /// Makes a data directory from a backup
+    ///
+    /// The command checks the whole backup first. A node that starts on the directory begins a new incarnation, and
+    /// gets what it lacks from the other nodes.
+    #[command(
+        after_help = "Exit codes: 0 restored, 1 damaged or not a backup, 2 wrong command line or the directory is not \
+                      empty, 3 a file can't be read or written. Start a node on the directory only after 0"
+    )]
+    Restore(backup::RestoreArgs),
+    /// Copies all keys from one Redis URL to another, with their expiries and databases
+    ///
+    /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
+    /// repeated. It prints a line for each key that it leaves out.
+    #[command(
+        after_help = "Exit codes: 0 copied, 1 something was left out, 2 wrong command line, 3 no answer or a refusal"
+    )]
+    Copy(copy::CopyArgs),
+    /// Writes a folder for each host of a new cluster, with TLS and a first token
+    ///
+    /// Each folder is ready to start, with Compose or without. The command needs no node and overwrites nothing: --add
+    /// and --renew save the files that they replace.
+    #[command(after_help = "Exit codes: 0 written, 2 wrong command line or DIR does not suit it (nothing was \
+                      changed), 3 a file can't be read or written")]
+    Init(init::InitArgs),
+    /// Makes a token for a client
+    ///
+    /// Prints the token, which can't be shown again, and the line for the file that CAUSEWAY_TOKENS_FILE names. This
+    /// line has only a hash of the token. The command needs no node.
+    #[command(after_help = "Exit codes: 0 made, 2 wrong command line, 3 it could not be made")]
+    Token(token::TokenArgs),
+    /// Makes the secret that the nodes of a cluster share, unless the file has one
+    ///
+    /// Each node reads it from the file that CAUSEWAY_SECRET_FILE names. The command needs no node.
+    #[command(
+        after_help = "Exit codes: 0 FILE has a secret, 2 wrong command line, 3 a file can't be read, written or used, and \
+                      FILE is unchanged"
+    )]
+    Secret(secret::SecretArgs),
+    /// Prints a script that lets a shell complete commands and options
+    Completions(completions::CompletionsArgs),
+    /// Exits with 0 if the node that this environment configures is ready
+    ///
+    /// A node is ready if it answers GET /readyz with 200 within 2 s.
+    Healthcheck(healthcheck::HealthcheckArgs),
+}
+
+/// Runs a command and returns its exit code. `own` finds the node that this environment configures.
+pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
+    let runtime = runtime::Builder::new_current_thread().enable_all().build();
+    let outcome = runtime
+        .map_err(|error| CliError::Failed(format!("can't start the runtime: {error}")))
+        .and_then(|runtime| runtime.block_on(execute(command, own)));
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            if !matches!(failure, CliError::Closed) {
+                output::note(&failure);
+            }
+            ExitCode::from(failure.code())
+        }
+    }
+}
+
+async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CliError> {
+    match command {
+        CliCommand::Get(get) => get::run(get, own).await,
+        CliCommand::Set(set) => set::run(set, own).await,
+        CliCommand::Touch(touch) => touch::run(touch, own).await,
+        CliCommand::Add(add) => add::run(add, own).await,
+        CliCommand::Delete(delete) => delete::run(delete, own).await,
+        CliCommand::Keys(keys) => keys::list(keys, own).await,
+        CliCommand::Conflicts(keys) => keys::conflicts(keys, own).await,
+        CliCommand::Receipt(receipt) => receipt::run(receipt, own).await,
+        CliCommand::Status(status) => status::run(status, own).await,
+        CliCommand::Members(members) => members::run(members, own).await,
+        CliCommand::Drain(drain) => drain::run(drain, own).await,
+        CliCommand::Watch(watch) => watch::run(watch, own).await,
+        CliCommand::Verify(verify) => verify::run(verify, own).await,
+        CliCommand::Backup(backup) => backup::run(backup, own).await,
+        CliCommand::Restore(restore) => backup::restore(restore),
+        CliCommand::Copy(copy) => copy::run(copy).await,
+        CliCommand::Init(init) => init::run(init),
+        CliCommand::Token(token) => token::run(token),
+        CliCommand::Secret(secret) => secret::run(secret),
+        CliCommand::Completions(completions) => completions::run(completions),
+        // The exit code must not be 2, which Docker reserves in health checks.
+        CliCommand::Healthcheck(check) => healthcheck::healthcheck(check, &own().map_err(CliError::Negative)?).await,
+    }
+}
+
+/// Parses the command line of this process. `--help`, `--version` and usage errors (exit code 2) end the process.
+/// `--help` lists `settings`: the name of each variable, its default and its description.
+pub fn parse<'a>(
+    revision: Option<&str>,
+    settings: impl Iterator<Item = (String, Option<&'a str>, &'a str)>,
+) -> CommandLine {
+    use clap::{CommandFactory, FromArgMatches};
+    let version = env!("CARGO_PKG_VERSION");
+    let version = revision.map_or(version.to_owned(), |revision| format!("{version} ({revision})"));
+    let mut command = CommandLine::command().version(version).after_long_help(long_help(settings));
+    if let Some(first) = unknown_command(&command, std::env::args_os().skip(1)) {
+        let similar = similar_command(&command, &first);
+        let tip = similar.map(|similar| format!("\n\n  tip: there is '{similar}'")).unwrap_or_default();
+        command.error(ErrorKind::InvalidSubcommand, format!("there is no command '{first}'{tip}")).exit();
+    }
+    let matches = command.clone().get_matches();
+    CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+/// Returns the first argument if the user probably meant it as a command, and there is no such command. If a number
+/// follows, the user meant to start a node.
+fn unknown_command(command: &clap::Command, mut arguments: impl Iterator<Item = OsString>) -> Option<String> {
+    let is_number = |text: &OsString| text.as_encoded_bytes().first().is_some_and(u8::is_ascii_digit);
+    let first = arguments.next()?.into_string().ok()?;
+    let is_word = first.starts_with(|letter: char| letter.is_alphabetic());
+    let is_known = first == "help" || command.find_subcommand(&first).is_some();
+    (is_word && !is_known && !arguments.next().as_ref().is_some_and(is_number)).then_some(first)
+}
+
+/// Returns the command with the most similar name. clap suggests one only where nothing but commands is allowed, so it
+/// gets a command line without a node's arguments.
+fn similar_command(command: &clap::Command, text: &str) -> Option<String> {
+    let only = clap::Command::new("causeway").subcommands(command.get_subcommands().cloned());
+    let error = only.try_get_matches_from(["causeway", text]).err()?;
+    match error.get(ContextKind::SuggestedSubcommand)? {
+        // The most similar comes last.
+        ContextValue::Strings(similar) => similar.last().cloned(),
+        ContextValue::String(similar) => Some(similar.clone()),
+        _ => None,
+    }
+}
+
+fn long_help<'a>(settings: impl Iterator<Item = (String, Option<&'a str>, &'a str)>) -> String {
+    let mut help = format!("{AFTER_HELP}\n\nEnvironment:\n");
+    for (name, default, about) in settings {
+        let default = default.map(|default| format!(" [default: {default}]")).unwrap_or_default();
+        help.push_str(&format!("  {name}\n          {about}{default}\n"));
+    }
+    help.push_str(
+        "  CAUSEWAY_CONFIG
+          A TOML file with the same settings, as node_id, cluster, ...; the environment overrides it
+  OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_SERVICE_NAME, OTEL_TRACES_SAMPLER, ...
+          Traces, as OpenTelemetry defines them; without an endpoint there are none
+
+Exit codes of a node:
+  0  stopped by SIGTERM or SIGINT, after finishing all work in progress
+  1  could not start, stopped by an error or before everything was finished
+  2  the command line or the configuration is wrong
+
+Exit codes of commands:
+  0  done
+  1  done, and the answer is no: no such key (get, touch), too few acknowledgements in time (writes), the nodes differ
+     (verify) or disagree (members), the others lack something (drain), the file is damaged (backup, restore),
+     something was left out (copy), not ready (healthcheck)
+  2  the command line or the configuration is wrong
+  3  could not be done: no answer, or the node refused",
+    );
+    help
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn parse(arguments: &[&str]) -> Result<CommandLine, clap::Error> {
+        CommandLine::try_parse_from(std::iter::once(&"causeway").chain(arguments))
+    }
+
+    #[test]
+    fn a_node_has_all_three_arguments_or_none() {
+        let node = parse(&["0", "8000", "8000,8001"]).unwrap().node.unwrap();
+        assert_eq!((&*node.id, &*node.port, &*node.peer_ports), ("0", "8000", "8000,8001"));
+        assert!(parse(&[]).unwrap().node.is_none());
+        for wrong in [&["0"][..], &["0", "8000"], &["0", "8000", "8000", "8001"]] {
+            assert_eq!(parse(wrong).unwrap_err().exit_code(), 2, "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_command_stands_alone() {
+        assert!(matches!(parse(&["healthcheck"]).unwrap().command, Some(CliCommand::Healthcheck(_))));
+        assert_eq!(parse(&["healthcheck", "0"]).unwrap_err().exit_code(), 2);
+    }
+
+    #[test]
+    fn help_lists_every_setting_with_its_default() {
+        let help = long_help([("CAUSEWAY_X".to_owned(), Some("7"), "What X is")].into_iter());
+        assert!(help.contains("CAUSEWAY_X\n          What X is [default: 7]\n"), "{help}");
+    }
+}

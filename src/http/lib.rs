@@ -1,0 +1,89 @@
+//! The client API. `docs/http/api.md` describes it for users.
+//!
+//! This module checks each request against all limits, calls the [`NodeHandle`], and answers with text. A refusal is a
+//! problem with a stable `type` ([`problem::Kind`] lists them all). The request changed nothing, unless the problem
+//! says otherwise.
+//!
+//! There are three groups of routes, each with its own state: [`data`], [`cluster`] and [`admin`]. They use [`common`],
+//! and never each other. [`openapi`] describes them all.
+//!
+//! Invariants:
+//! - An answer's values and causal context are from one snapshot, taken after the node has reached the requested state.
+//! - Unknown parameters, fields and conditions could change the meaning of a request, so they are refused.
+//! - Memory is bounded.
+//! - This module does not decide anything about causality, know how anything is stored, or talk to peers.
+
+mod admin;
+pub mod bodies;
+mod cluster;
+mod common;
+pub mod console;
+mod data;
+mod openapi;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::header::X_CONTENT_TYPE_OPTIONS;
+use axum::http::{HeaderValue, Method, Uri};
+use axum::response::{IntoResponse, Response};
+use causeway_node::NodeHandle;
+use common::answers::AnswerMemory;
+pub use common::hosts::AllowedHosts;
+pub use common::metrics::HttpMetrics;
+pub use common::options::{HttpLimits, HttpOptions};
+use common::problem::{self, Kind, Problem};
+pub use common::view::Resolve;
+use common::{access_control, metrics, spans};
+use tower::ServiceBuilder;
+use tower_http::catch_panic::CatchPanicLayer;
+use tower_http::set_header::SetResponseHeaderLayer;
+
+/// Returns the router of a node's client API.
+pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
+    let options = Arc::new(options);
+    let metrics = options.metrics.clone();
+    let answers = Arc::new(AnswerMemory::new(options.answers.clone(), metrics.clone()));
+    let routes = data::router(node.clone(), options.clone(), answers.clone())
+        .merge(cluster::router(node.clone(), options.clone(), answers.clone()))
+        .merge(admin::router(node.clone(), options.clone(), answers))
+        .merge(openapi::router(&options, node.members().count))
+        .method_not_allowed_fallback(wrong_method)
+        .fallback(unknown_path)
+        // This turns the fallbacks into services once, instead of for each request.
+        .with_state(())
+        .layer(access_control::layer(options.hosts.clone(), options.clients.clone(), metrics.clone()));
+    let scheme = if options.tls { "https" } else { "http" };
+    with_layers(routes, options.sampler.clone().map(|sampler| spans::Tracing { sampler, scheme }), metrics)
+}
+
+/// Adds the layers that all routes share. Panics become problems inside the request's span, so that it shows them.
+fn with_layers(routes: Router, tracing: Option<spans::Tracing>, metrics: HttpMetrics) -> Router {
+    let panics = CatchPanicLayer::custom(|_| {
+        tracing::error!("a request hit a bug in this server");
+        // The panic's message is on standard error already. It is not for clients.
+        Problem::new(Kind::Internal, "the request hit a bug in this server; whether it changed anything is unknown")
+            .into_response()
+    });
+    // Browsers must not run an answer as a script: others choose the keys and values in it, and any page can load it.
+    let no_sniff = SetResponseHeaderLayer::overriding(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    // The layers are combined into one, because the router allocates a box per request for each layer.
+    let around = ServiceBuilder::new().layer(no_sniff);
+    match tracing {
+        Some(tracing) => routes.layer(around.layer(metrics::layer(metrics)).layer(spans::layer(tracing)).layer(panics)),
+        None => routes.layer(around.layer(metrics::layer(metrics)).layer(panics)),
+    }
+}
+
+async fn unknown_path(uri: Uri) -> Problem {
+    let detail = format!("there is nothing at '{}'; /openapi.json lists the routes", problem::shown(uri.path()));
+    Problem::new(Kind::NotFound, detail)
+}
+
+async fn wrong_method(method: Method, uri: Uri) -> Response {
+    // The router adds `Allow`.
+    let detail = format!("{} does not take {}", uri.path(), problem::shown(method.as_str()));
+    Problem::new(Kind::MethodNotAllowed, detail).into_response()
+}

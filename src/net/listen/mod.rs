@@ -1,0 +1,279 @@
+//! The accept loop: serves the connections of clients and of peers in HTTP, or in another [`WireProtocol`].
+//!
+//! Promises: connections, the size and duration of request heads, and the time to take an answer are limited. If there
+//! are too many connections, the next one gets an answer that says so. A stop ends in bounded time. A client that does
+//! not speak HTTP, or TLS where that is needed, loses its connection (hyper answers a bare `400` or `431`) and affects
+//! nobody else. Must not import `http` or `replication`, and knows nothing of keys or ops.
+
+mod close_unread;
+mod express;
+mod files;
+mod http;
+mod local;
+mod metrics;
+mod refusal;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod workers;
+mod write_deadline;
+
+use std::future::pending;
+use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use express::ExpressThread;
+pub use files::raise_open_files;
+pub use http::serve;
+pub use local::LocalFilter;
+pub use metrics::ListenerMetrics;
+pub use refusal::ConnectionRefusal;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+pub use workers::Workers;
+
+use self::refusal::refuse;
+use self::tls::AcceptedStream;
+use self::write_deadline::WriteDeadline;
+use crate::security::tls::Acceptor;
+
+/// The limits and parts of a listener.
+#[derive(Clone, Debug)]
+pub struct ListenOptions {
+    /// Open connections at a time. The next one gets a refusal and is closed.
+    pub max_connections: usize,
+    /// How long a connection may be idle. A request's head counts as idle time until it is complete, so a client that
+    /// sends it slowly holds the connection no longer than one that sends nothing.
+    pub idle_timeout: Duration,
+    /// How long the TLS handshake may take.
+    pub handshake_timeout: Duration,
+    /// The size limit of a request's head (request line and headers).
+    pub max_head_bytes: usize,
+    /// How long a client may read nothing, or next to nothing, of an answer. Longer than a watch waits for a slow
+    /// client, so that the watch can still tell the client why it ends.
+    pub write_timeout: Duration,
+    /// How long requests under way may take to finish after the listener stops.
+    pub stop_grace: Duration,
+    /// The threads that serve the connections; without them, the runtime that calls [`serve_protocol`].
+    pub workers: Option<Arc<Workers>>,
+    pub express: Option<ExpressThread>,
+    /// Accepts connections on these addresses of this machine only.
+    pub only_local: Option<LocalFilter>,
+    /// Provides the TLS configuration; without it, connections are not encrypted.
+    pub tls: Option<Acceptor>,
+    pub metrics: ListenerMetrics,
+}
+
+impl Default for ListenOptions {
+    fn default() -> Self {
+        Self {
+            max_connections: 4096,
+            idle_timeout: Duration::from_secs(120),
+            handshake_timeout: Duration::from_secs(30),
+            max_head_bytes: 64 * 1024,
+            write_timeout: Duration::from_secs(60),
+            stop_grace: Duration::from_secs(3),
+            workers: None,
+            express: None,
+            only_local: None,
+            tls: None,
+            metrics: ListenerMetrics::default(),
+        }
+    }
+}
+
+/// How a listener ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListenerEnd {
+    /// Connections that were closed because their requests did not finish within [`ListenOptions::stop_grace`].
+    pub cut: usize,
+}
+
+/// For how long, and how much, the listener reads and discards after the last answer if the client still sends. Closing
+/// at once would reset the connection, and the client could lose the answer.
+const LINGER: Duration = Duration::from_secs(1);
+const LINGER_BYTES: u64 = 64 * 1024 * 1024;
+
+/// How many connections can get a refusal at a time. Beyond that, a connection is closed without an answer.
+const MAX_REFUSALS: usize = 256;
+
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Endpoints {
+    pub remote: SocketAddr,
+    pub local: SocketAddr,
+    pub descriptor: RawFd,
+}
+
+/// What a listener speaks on its connections.
+pub trait WireProtocol: Clone + Send + Sync + 'static {
+    /// Returns the only answer on a connection that is not served.
+    fn refusal(why: ConnectionRefusal) -> String;
+
+    /// Serves a connection until it ends. Once `closing` is ready, finishes the request under way and returns.
+    fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        endpoints: Endpoints,
+        closing: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = ()> + Send;
+}
+
+/// Serves `protocol` on `listener` until `shutdown` is ready. Then stops accepting, gives requests under way
+/// [`ListenOptions::stop_grace`] to finish, and returns.
+pub async fn serve_protocol<P: WireProtocol>(
+    listener: TcpListener,
+    protocol: P,
+    options: ListenOptions,
+    shutdown: impl Future<Output = ()>,
+) -> ListenerEnd {
+    let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
+    let (stop, stopping) = watch::channel(false);
+    let server = Server { protocol, options: options.clone(), stopping };
+    let mut connections = JoinSet::new();
+    let mut shutdown = pin!(shutdown);
+    loop {
+        options.metrics.open.set(connections.len() as i64);
+        let accepted = tokio::select! {
+            () = &mut shutdown => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.accept() => accepted,
+        };
+        let Ok((stream, _)) = accepted else {
+            // Most likely, the process is out of file descriptors. The connection stays in the queue, so an immediate
+            // retry would only spin.
+            sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        if connections.len() < options.max_connections {
+            let server = server.clone();
+            match &options.express {
+                None => server.spawn(stream, options.workers.as_deref(), &mut connections),
+                Some(express) => drop(connections.spawn(server.sort(stream, express.clone()))),
+            }
+        } else {
+            options.metrics.refused.inc();
+            // A refusal over TLS would cost more than serving other connections.
+            if options.tls.is_some() {
+                continue;
+            }
+            let Ok(permit) = refusals.clone().try_acquire_owned() else { continue };
+            tokio::spawn(async move {
+                let _permit = permit;
+                refuse(stream, P::refusal(ConnectionRefusal::TooMany)).await;
+            });
+        }
+    }
+    drop(listener);
+    // Sending fails only if there is no connection.
+    let _ = stop.send(true);
+    let finished = timeout(options.stop_grace, async { while connections.join_next().await.is_some() {} }).await;
+    let cut = if finished.is_ok() { 0 } else { connections.len() };
+    connections.shutdown().await;
+    ListenerEnd { cut }
+}
+
+#[derive(Clone)]
+struct Server<P> {
+    protocol: P,
+    options: ListenOptions,
+    stopping: watch::Receiver<bool>,
+}
+
+impl<P: WireProtocol> Server<P> {
+    fn spawn(self, stream: TcpStream, workers: Option<&Workers>, tasks: &mut JoinSet<()>) {
+        let Some(workers) = workers else { return drop(tasks.spawn(self.connection(stream))) };
+        let Ok(stream) = stream.into_std() else { return };
+        let connection = async move {
+            // This fails if there is no file descriptor left to wait with; then the connection is lost.
+            if let Ok(stream) = TcpStream::from_std(stream) {
+                self.connection(stream).await;
+            }
+        };
+        tasks.spawn_on(connection, workers.next());
+    }
+
+    /// Serves a connection on the express thread or on an ordinary one.
+    async fn sort(mut self, stream: TcpStream, express: ExpressThread) {
+        let is_express = tokio::select! {
+            is_express = express.takes(&stream) => is_express,
+            _ = self.stopping.wait_for(|stop| *stop) => false,
+        };
+        let workers = if is_express { Some(express.workers) } else { self.options.workers.clone() };
+        // If the listener cuts this task, the set ends the connection.
+        let mut task = JoinSet::new();
+        self.spawn(stream, workers.as_deref(), &mut task);
+        task.join_next().await;
+    }
+
+    async fn connection(mut self, stream: TcpStream) {
+        if let Some(only) = &self.options.only_local
+            && !only.allows(&stream).await
+        {
+            return;
+        }
+        // Answers are written in one piece. With Nagle's algorithm, the last part could wait for an acknowledgement.
+        let _ = stream.set_nodelay(true);
+        let write_timeout = self.options.write_timeout;
+        let Some(acceptor) = &self.options.tls else {
+            return self.serve(WriteDeadline::new(stream, write_timeout), pending()).await;
+        };
+        let (config, replaced) = acceptor.begin();
+        let handshake = tokio::select! {
+            handshake = tls::begin::<P>(stream, config, write_timeout, self.options.handshake_timeout) => handshake,
+            _ = self.stopping.wait_for(|stop| *stop) => return,
+        };
+        match handshake {
+            AcceptedStream::Tls(stream) => self.serve(stream, replaced).await,
+            AcceptedStream::HandshakeFailed => self.options.metrics.tls_failures.inc(),
+            AcceptedStream::Closed => {}
+        }
+    }
+
+    /// Serves requests until either side ends the connection, this node stops, or the TLS configuration is replaced.
+    async fn serve(mut self, mut stream: impl Connection, replaced: impl Future<Output = ()> + Send) {
+        let socket = &stream.transport().stream;
+        // An error means that the client is gone.
+        let (Ok(remote), Ok(local)) = (socket.peer_addr(), socket.local_addr()) else { return };
+        let endpoints = Endpoints { remote, local, descriptor: socket.as_raw_fd() };
+        let closing = async {
+            tokio::select! {
+                _ = self.stopping.wait_for(|stop| *stop) => {}
+                () = replaced => {}
+            }
+        };
+        self.protocol.serve(&mut stream, endpoints, closing).await;
+        if stream.transport().is_stuck() {
+            // Reset the connection, so that the kernel does not keep the bytes that the client does not read.
+            let _ = stream.transport().stream.set_zero_linger();
+        } else {
+            linger(stream).await;
+        }
+    }
+}
+
+/// A connection that requests arrive on, with or without TLS.
+trait Connection: AsyncRead + AsyncWrite + Unpin + Send {
+    fn transport(&self) -> &WriteDeadline;
+}
+
+impl Connection for WriteDeadline {
+    fn transport(&self) -> &Self {
+        self
+    }
+}
+
+/// Closes the connection such that the client can still read its last answer.
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    let drain = async {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream.take(LINGER_BYTES), &mut tokio::io::sink()).await
+    };
+    let _ = timeout(LINGER, drain).await;
+}

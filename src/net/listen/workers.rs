@@ -1,0 +1,81 @@
+//! Threads that serve connections, each with its own runtime.
+//!
+//! Each connection stays on one thread: no task moves to another thread, and no thread is woken for work that the
+//! current one is about to do. This serves more requests per second than one runtime with all threads.
+
+use std::future::pending;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use causeway_util::background::PanicGuard;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+/// How many I/O events a thread takes from the kernel at a time. If there are more connections than it can keep up
+/// with, a thread that takes all events looks at every connection before it gives the first answer. With this limit,
+/// new events wait behind answers, not before them.
+const EVENTS_PER_TICK: usize = 32;
+
+/// The threads. When this is dropped, they end, and so do all tasks on them.
+#[derive(Debug)]
+pub struct Workers {
+    workers: Vec<Worker>,
+    next: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Worker {
+    runtime: Handle,
+    /// Dropping this ends the thread.
+    _alive: oneshot::Sender<()>,
+}
+
+impl Workers {
+    /// Starts this many threads, but at least one. Each also runs the task that `background` returns.
+    pub fn start<F: Future<Output = ()> + Send + 'static>(
+        name: &str,
+        count: usize,
+        background: impl Fn() -> F,
+    ) -> io::Result<Self> {
+        let worker = |index| Worker::start(&format!("{name}-{index}"), background());
+        let workers = (0..count.max(1)).map(worker).collect::<Result<_, _>>()?;
+        Ok(Self { workers, next: AtomicUsize::new(0) })
+    }
+
+    pub fn runtimes(&self) -> impl Iterator<Item = Handle> {
+        self.workers.iter().map(|worker| worker.runtime.clone())
+    }
+
+    /// Returns the runtime for the next connection: each in turn.
+    pub(super) fn next(&self) -> &Handle {
+        let index = self.next.fetch_add(1, Ordering::Relaxed) % self.workers.len();
+        &self.workers[index].runtime
+    }
+}
+
+impl Worker {
+    fn start(name: &str, background: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_io_events_per_tick(EVENTS_PER_TICK)
+            .event_interval(EVENTS_PER_TICK as u32)
+            .build()?;
+        let handle = runtime.handle().clone();
+        let (alive, ended) = oneshot::channel::<()>();
+        let guard = PanicGuard::new(format!("the thread {name}"));
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let _guard = guard;
+            // `block_on` polls this future before any spawned task.
+            runtime.block_on(async {
+                tokio::select! {
+                    // Nothing is ever sent: this ends when the sender is dropped.
+                    _ = ended => {}
+                    () = async { background.await; pending().await } => {}
+                }
+            });
+            runtime.shutdown_background();
+        })?;
+        Ok(Self { runtime: handle, _alive: alive })
+    }
+}

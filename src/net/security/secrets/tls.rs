@@ -1,0 +1,143 @@
+//! The three files for TLS. They belong together: a change takes effect only if all of them are valid.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use causeway_util::background::watched;
+use prometheus::{IntGauge, IntGaugeVec, Registry, register_int_gauge_vec_with_registry};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
+use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
+
+/// The size limit of a file in PEM. A node may trust many authorities.
+const MAX_PEM_BYTES: u64 = 1 << 20;
+
+/// The paths of the files for TLS that are configured.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// The node's certificate, and its key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// The authorities whose certificates are trusted.
+    pub authorities: Option<PathBuf>,
+}
+
+/// Reads the files for TLS. Returns the errors of all files, not only the first.
+pub fn read_tls(files: &TlsFiles) -> Result<TlsMaterial, Vec<InvalidFile>> {
+    let identity = files.identity.as_ref().map(|(certificate, key)| read_identity(certificate, key)).transpose();
+    let authorities = files.authorities.as_ref().map(|path| {
+        let pem = pem(path).map_err(|why| InvalidFile::new(Role::Authorities, path, why))?;
+        TrustedAuthorities::parse(&pem).map_err(|why| InvalidFile::new(Role::Authorities, path, why))
+    });
+    match (identity, authorities.transpose()) {
+        (Ok(identity), Ok(authorities)) => Ok(TlsMaterial { identity, authorities }),
+        (identity, authorities) => {
+            let invalid = identity.err().unwrap_or_default();
+            Err(invalid.into_iter().chain(authorities.err()).collect())
+        }
+    }
+}
+
+fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedIdentity, Vec<InvalidFile>> {
+    let certificate_pem = pem(certificate).map_err(|why| InvalidFile::new(Role::Certificate, certificate, why));
+    let key_pem = pem(key).map_err(|why| InvalidFile::new(Role::Key, key, why));
+    let (certificate_pem, key_pem) = match (certificate_pem, key_pem) {
+        (Ok(certificate_pem), Ok(key_pem)) => (certificate_pem, key_pem),
+        (certificate_pem, key_pem) => return Err(certificate_pem.err().into_iter().chain(key_pem.err()).collect()),
+    };
+    CertifiedIdentity::parse(&certificate_pem, &key_pem).map_err(|wrong| {
+        let invalid = wrong.into_iter().map(|why| match why.is_of_key() {
+            true => InvalidFile::new(Role::Key, key, why),
+            false => InvalidFile::new(Role::Certificate, certificate, why),
+        });
+        invalid.collect()
+    })
+}
+
+fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
+    Ok(text::pem(&bytes(path, MAX_PEM_BYTES)?).into_bytes())
+}
+
+/// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
+/// with the files until the returned set is dropped.
+pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> (ActiveTls, JoinSet<()>) {
+    let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
+    let expiry = ExpiryMetrics::register(registry);
+    let tls = ActiveTls::new(material.clone());
+    let identity = files.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
+    let paths: Vec<PathBuf> = identity.chain(&files.authorities).cloned().collect();
+    if paths.is_empty() {
+        return (tls, JoinSet::new());
+    }
+    let started = unix_time();
+    log_material("this node speaks TLS", &material);
+    expiry.set(&material);
+    // Only one error is logged at a time: the next one follows when that is corrected.
+    let read = move || read_tls(&files).map(Arc::new).map_err(|mut invalid| invalid.swap_remove(0));
+    let active = tls.clone();
+    let watch = FileWatch::new(paths, material, invalid_gauge, read, move |material| {
+        active.replace(material.clone());
+        expiry.set(material);
+        // Log this last: when the line appears, the new files are in force.
+        log_material("the files for TLS were reloaded", material);
+    });
+    let mut tasks = JoinSet::new();
+    tasks.spawn(watched("the reload of certificates", watch.run()));
+    tasks.spawn(watched("the check of certificates' dates", keep_checking_dates(tls.clone(), started)));
+    (tls, tasks)
+}
+
+struct ExpiryMetrics {
+    time: IntGauge,
+    name: IntGaugeVec,
+}
+
+impl ExpiryMetrics {
+    fn register(registry: &Registry) -> Self {
+        let time = gauge(
+            "causeway_tls_certificate_expires_timestamp_seconds",
+            "When the first certificate of the node's chain and trusted authorities expires, as Unix time; 0 without one.",
+            registry,
+        );
+        let help = "1 for the certificate that expires first.";
+        let name =
+            register_int_gauge_vec_with_registry!("causeway_tls_first_to_expire", help, &["certificate"], registry);
+        let metrics = Self { time, name: name.expect("this is valid, and each node has a registry of its own") };
+        metrics.set(&TlsMaterial::default());
+        metrics
+    }
+
+    fn set(&self, material: &TlsMaterial) {
+        let first = material.first_to_expire();
+        self.name.reset();
+        self.name.with_label_values(&[first.as_ref().map_or("none", |first| &first.name)]).set(1);
+        self.time.set(first.map_or(0, |first| first.validity.not_after));
+    }
+}
+
+/// Logs what is in force, and what will not work.
+fn log_material(what: &str, material: &TlsMaterial) {
+    let (expires, first_to_expire) =
+        material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
+    let (shows, trusts) = (material.identity.is_some(), material.authorities.is_some());
+    tracing::info!(shows, trusts, expires, first_to_expire, "{what}");
+    material.warnings(unix_time()).iter().for_each(|warning| tracing::warn!("{warning}"));
+}
+
+/// Logs the warnings that time alone brings about, after the time `checked`.
+async fn keep_checking_dates(tls: ActiveTls, mut checked: i64) {
+    loop {
+        sleep(INTERVAL).await;
+        let (material, now) = (tls.material(), unix_time());
+        let known = material.date_warnings(std::mem::replace(&mut checked, now));
+        for warning in material.date_warnings(now).iter().filter(|warning| !known.contains(warning)) {
+            tracing::warn!("{warning}");
+        }
+    }
+}
+
+fn unix_time() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64)
+}

@@ -1,0 +1,80 @@
+//! A running node: the one owner of a [`Replica`](causeway_protocol::replica::Replica) and its storage.
+//!
+//! The *owner* takes commands, passes them to the replica and carries out its effects; it waits for the disk only to read
+//! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
+//! that arrive during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in
+//! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
+//! through [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
+//!
+//! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
+//! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This module
+//! must not know HTTP, sockets or telemetry.
+
+mod accept_times;
+mod admission;
+mod boots;
+mod catch_up;
+mod command;
+mod committer;
+mod disk_reserve;
+mod draining;
+mod expiry;
+mod gathering;
+mod handle;
+mod history;
+mod inbox;
+mod inspector;
+mod key_counts;
+mod key_warnings;
+mod keyspace_events;
+mod messages;
+mod observer;
+mod ordering;
+mod owner;
+mod peer_reports;
+mod replies;
+mod roles;
+mod service;
+mod start;
+mod state_transfer;
+mod sweeping;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod trimming;
+mod versions;
+mod waiters;
+mod waiting;
+mod writers;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use admission::{AdmissionLimit, Overloaded, Permit};
+pub use boots::BootId;
+pub use catch_up::{CatchUp, StalledJoin};
+use causeway_protocol::causality::WallMs;
+pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
+pub use causeway_protocol::roles::{Directory, ListedPeer};
+pub use disk_reserve::{DiskReserveReached, Growth};
+pub use draining::{DrainProgress, Draining, PeerBehind};
+pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
+pub use history::STEP_MS;
+pub use inspector::{Inspector, NodeStatus};
+pub use messages::MessageSink;
+pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
+pub use ordering::{BatchRunner, Errand, OrderRefusal, OrderedWrite};
+pub use peer_reports::{PeerReport, PendingReport};
+pub use replies::deliver_replies;
+pub use service::ServiceState;
+pub use start::{NodeOptions, RunningNode, start};
+pub use state_transfer::{TransferProgress, TransferTotals};
+pub use transaction::{KeyReader, TransactionOp, TransactionWrite};
+pub use versions::OlderPeer;
+pub use waiters::{Awaited, Waiter};
+pub use waiting::{NotReached, OriginGap};
+pub use writers::TRANSACTION_STACK_BYTES;
+
+/// The time by this machine's clock.
+pub fn wall_now() -> WallMs {
+    WallMs(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}

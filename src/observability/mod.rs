@@ -1,4 +1,0 @@
-//! Logs and traces ([`telemetry`]), and metrics ([`metrics`]). Must not slow a node down.
-
-pub mod metrics;
-pub mod telemetry;

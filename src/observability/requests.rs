@@ -1,0 +1,83 @@
+//! What the HTTP API and the Redis protocol report alike about clients' requests: some metrics, and the trace of a write.
+
+use causeway_protocol::replica::TraceContext;
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState};
+use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
+use prometheus::{
+    Histogram, IntCounter, IntCounterVec, Registry, opts, register_histogram_with_registry,
+    register_int_counter_vec_with_registry, register_int_counter_with_registry,
+};
+
+/// Upper bounds in seconds: from a read in memory to the longest wait.
+pub const SECONDS: [f64; 15] =
+    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
+
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct RequestMetrics {
+    pub writes: Histogram,
+    pub refused_bodies: IntCounter,
+    pub refused_answers: IntCounter,
+    pub access_denied: IntCounterVec,
+}
+
+impl RequestMetrics {
+    pub fn register(registry: &Registry) -> Self {
+        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
+        let writes = register_histogram_with_registry!(
+            "causeway_write_duration_seconds",
+            "From the acceptance of a client's write to when it was durable and visible on this node.",
+            SECONDS.to_vec(),
+            registry
+        );
+        let refused =
+            opts!("causeway_overload_refusals_total", "Requests refused because the node was overloaded, by limit.");
+        let refused_bodies =
+            register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
+        let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
+        let access_denied = register_int_counter_vec_with_registry!(
+            "causeway_client_refusals_total",
+            "Requests of clients that access control refused, by reason.",
+            &["reason"],
+            registry
+        );
+
+        Self {
+            writes: writes.expect(UNIQUE),
+            refused_bodies: refused_bodies.expect(UNIQUE),
+            refused_answers: refused_answers.expect(UNIQUE),
+            access_denied: access_denied.expect(UNIQUE),
+        }
+    }
+}
+
+/// Returns whether a request gets a span. The sampler decides before the span is made, because a span that is not
+/// recorded costs as much as one that is, and most requests need none.
+pub fn is_sampled(sampler: &Sampler, parent: Option<&Context>) -> bool {
+    let trace_id = match parent {
+        Some(parent) => parent.span().span_context().trace_id(),
+        None => RandomIdGenerator::default().new_trace_id(),
+    };
+    let result = sampler.should_sample(parent, trace_id, "", &SpanKind::Server, &[], &[]);
+    result.decision == SamplingDecision::RecordAndSample
+}
+
+pub fn trace_context(span: &SpanContext) -> TraceContext {
+    TraceContext {
+        trace_id: span.trace_id().to_bytes(),
+        span_id: span.span_id().to_bytes(),
+        flags: span.trace_flags().to_u8(),
+    }
+}
+
+/// Returns the context of a span at another node, or of an earlier process.
+pub fn span_context(trace: &TraceContext) -> SpanContext {
+    SpanContext::new(
+        TraceId::from_bytes(trace.trace_id),
+        SpanId::from_bytes(trace.span_id),
+        TraceFlags::new(trace.flags),
+        true,
+        TraceState::default(),
+    )
+}

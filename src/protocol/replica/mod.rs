@@ -1,0 +1,493 @@
+//! The replica: one node's part of the protocol, as a pure state machine.
+//!
+//! [`Replica::handle`] takes an [`Input`] and its time, and returns [`Effect`]s. The caller (the *shell*) carries them
+//! out in order. The same code runs in production and in tests that simulate a cluster. This module must not use a
+//! clock, randomness, a thread, a socket, a file, or the order of a hash map.
+//!
+//! # Stage, persist, apply
+//!
+//! The replica *stages* a client's write at once. It stages a peer's op as soon as its dependencies are staged. Staging
+//! gives the op the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op
+//! to storage. One commit makes everything appended so far durable, together with a [`Checkpoint`]. On
+//! [`Input::Persisted`] the replica *applies* the op: it acknowledges the op, and sends it to peers. So there are
+//! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
+//! Views and statements show only `applied`, so they never include an op that is not durable. (See [`staging`].)
+//!
+//! A *key state* is the set of a key's [`Siblings`](crate::types::Siblings). The store holds the key states. The replica reads them through
+//! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`].
+//!
+//! # Causal delivery
+//!
+//! An op depends on everything that its node had when it accepted the write. To stay small, the op lists only the
+//! dependencies that are new since the previous op of its origin. Until that previous op and the listed ones are
+//! staged, the op waits in a bounded, volatile buffer ([`delivery`]). If the buffer is full, the replica refuses only
+//! ops that would have to wait, and its answer names the missing dependencies. The sender then pushes these first.
+//! An op that takes long to apply is [`deferred`], and its dependants wait in the buffer.
+//!
+//! # Push only
+//!
+//! Ops travel only in a [`Push`], to the peer's own address. An answer says what the receiver holds ([`Statement`]) and
+//! never carries ops. So a node whose address is unreachable gets nothing, even if it can reach others.
+//!
+//! # Anti-entropy
+//!
+//! Each peer has a [`link`]. After every event that may give this node something to send, the replica compares its own
+//! state with the peer's newest statement. A new statement *replaces* the previous one. The two are never merged,
+//! because a node that was restored from a backup has fewer ops than before.
+//!
+//! This node offers its own ops at once, as far as the link's [`window`] allows. It forwards another node's ops
+//! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
+//!
+//! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
+//! cluster, only peers that are stuck get one so often. The others take turns, `digests_per_interval` in each interval.
+//! So the traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its
+//! own: the next statement shows what is missing.
+//!
+//! # State transfer
+//!
+//! A node trims old ops from its log and keeps only their version vector, the *floor*. A peer that lacks ops below the
+//! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
+//! into its own and *installs* the result ([`state_transfer`]).
+//!
+//! # Expiry
+//!
+//! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never
+//! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
+//! delete removes them ([`removal`]). The module [`types`](crate::types) says what values mean.
+//!
+//! # Messages
+//!
+//! An op may carry messages for subscribers, with or without entries. They are delivered when the op becomes
+//! [`Visible`]: once on each node, and after the ops that it depends on. A peer's op that is too old by cluster time becomes
+//! visible without its messages. A state has no messages.
+//!
+//! # Idempotency
+//!
+//! A write may carry an idempotency key. The op keeps the key, so every node that has the op recognizes a repeated
+//! request, for a limited time ([`idempotency`]).
+//!
+//! # Versions
+//!
+//! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a node
+//! sends a peer only what the peer understands ([`Protocol`]).
+//!
+//! # Incarnations
+//!
+//! A node numbers its ops with a counter. An old copy of its disk would use the same numbers again. So the first write
+//! after each start opens a new *incarnation*: the node chooses a random number, and counts from 1 again.
+//!
+//! A node also opens an incarnation after it has received ops with its own node id that it did not have. This happens
+//! if it was restored from an older copy, or if another process uses a copy of its volume.
+//!
+//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`Ancestry`]. Every node
+//! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
+//! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
+
+mod apply;
+mod cluster_clock;
+mod deferred;
+mod delivery;
+mod dot_cache;
+mod double_pops;
+mod duplicate_ids;
+mod effect;
+mod idempotency;
+mod link;
+mod lost_updates;
+mod members;
+mod message;
+mod op;
+mod overlay;
+mod peer_progress;
+mod protocol;
+mod receive;
+mod removal;
+mod removal_scan;
+mod staging;
+mod state_transfer;
+#[cfg(test)]
+mod tests;
+mod two_primaries;
+mod window;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+pub use apply::{ApplyError, KeptBytes, KeyBefore};
+use cluster_clock::ClusterClock;
+pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
+use deferred::{DeferredWork, Scans};
+use delivery::DeliveryBuffer;
+use dot_cache::DotCache;
+use double_pops::DoublePops;
+use duplicate_ids::DuplicateIds;
+pub use duplicate_ids::PROOF_MS;
+pub use effect::{
+    AcceptedWrite, Append, AppliedRemoval, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState,
+    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, RecordChange, Recovered, Replaces, RequestId,
+    SendOrder, Totals, View, Visible, Write, WriteError, WriteResults,
+};
+use idempotency::IdempotencyCache;
+pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
+use link::Link;
+pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
+pub use op::{Op, Publication, RequestRecord, TraceContext};
+use overlay::Overlay;
+pub use overlay::{StagedRecords, StagedState};
+pub use protocol::Protocol;
+use receive::PendingAnswer;
+pub use removal::DiskShortage;
+use removal::PeerHorizon;
+use staging::Staged;
+pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
+use two_primaries::OrderedOps;
+pub use two_primaries::TwoPrimaries;
+pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
+
+use crate::causality::{
+    Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
+};
+pub use crate::types::{KeyStates, Unreadable};
+use crate::types::{MinProtocol, RemovalBudgets};
+
+/// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
+/// the same time.
+pub const TICK_MS: u64 = 25;
+
+/// The links of a node share so many messages in flight, because each needs a connection.
+const MAX_IN_FLIGHT_OF_NODE: usize = 128;
+
+/// Every node takes an op of this size, in all releases and with all settings.
+pub const COMMON_OP_BYTES: usize = 63 << 20;
+
+/// The identity and the limits of a replica.
+#[derive(Clone, Debug)]
+pub struct ReplicaOptions {
+    pub cluster: Arc<str>,
+    pub node: NodeId,
+    /// The other configured nodes; `None` if only the address is known.
+    pub peers: Vec<Option<NodeId>>,
+    /// Nodes that were removed from the cluster for good. Their pushes are refused.
+    pub removed: BTreeSet<NodeId>,
+    /// The most siblings of a key. A write with a context is refused if it would add one more.
+    pub max_siblings: usize,
+    pub removal_budgets: RemovalBudgets,
+    /// The most elements that the trim of a list names. A larger one is a bulk removal.
+    pub max_trimmed_elements: u64,
+    /// How many records the [scan](removal_scan) of a bulk removal reads before other inputs get their turn.
+    pub scan_slice_records: usize,
+    /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
+    pub max_kept_bytes: usize,
+    /// The most bytes of the entries and messages in the encoding of an op. A push must have room for them.
+    pub max_op_bytes: usize,
+    /// The most incarnations of this node. A write that would open one more is refused.
+    pub max_incarnations: usize,
+    /// The most ops in the delivery buffer.
+    pub max_waiting_ops: usize,
+    /// The memory for the entries and messages in the delivery buffer.
+    pub max_waiting_bytes: usize,
+    /// The memory of the [dot cache](dot_cache).
+    pub dot_cache_bytes: u64,
+    /// The most messages in flight on a [long link](window): 1 to [`MAX_IN_FLIGHT`].
+    pub max_in_flight: usize,
+    /// This node forwards another node's ops to a peer that made no progress on them for this long.
+    pub forward_after_ms: u64,
+    /// The age of a peer's statement at which a digest asks for a new one.
+    pub digest_interval_ms: u64,
+    /// How many peers are asked for a statement in each digest interval. With more peers, each is asked less often,
+    /// except those that lack ops and make no progress.
+    pub digests_per_interval: usize,
+    /// A peer's messages are dropped if their op becomes visible later than this after they were published.
+    pub max_message_age_ms: u64,
+}
+
+impl ReplicaOptions {
+    /// Returns the defaults for a node of a cluster.
+    pub fn new(cluster: &str, node: NodeId, peers: Vec<Option<NodeId>>) -> Self {
+        Self {
+            cluster: cluster.into(),
+            node,
+            max_in_flight: (MAX_IN_FLIGHT_OF_NODE / peers.len().max(1)).clamp(1, MAX_IN_FLIGHT),
+            peers,
+            removed: BTreeSet::new(),
+            max_siblings: 64,
+            removal_budgets: RemovalBudgets::default(),
+            max_trimmed_elements: 1_024,
+            scan_slice_records: 1_024,
+            max_kept_bytes: KeptBytes::DEFAULT_LIMIT,
+            max_op_bytes: COMMON_OP_BYTES,
+            max_incarnations: MAX_INCARNATIONS,
+            max_waiting_ops: 65_536,
+            max_waiting_bytes: 64 << 20,
+            dot_cache_bytes: 0,
+            forward_after_ms: 500,
+            digest_interval_ms: 500,
+            digests_per_interval: 8,
+            max_message_age_ms: 60_000,
+        }
+    }
+}
+
+/// Random bits from outside, new for every start of a process.
+#[derive(Clone, Copy, Debug)]
+pub struct Seed {
+    /// Identifies this process among all starts of its node.
+    pub boot: u64,
+    /// Seeds the generator for the names of incarnations and the jitter of retries.
+    pub random: u64,
+}
+
+#[derive(Debug)]
+pub struct Replica {
+    options: ReplicaOptions,
+    boot: u64,
+    /// The number of statements made in this boot.
+    statements: u64,
+    random: SplitMix64,
+    clock: HybridClock,
+    cluster_clock: ClusterClock,
+    /// The time of the last input.
+    now: Now,
+    /// The current incarnation; `None` before the first write after a start.
+    origin: Option<Origin>,
+    /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
+    changed: BTreeMap<Origin, u64>,
+    /// All ops that have a position in the log.
+    staged: VersionVector,
+    /// All ops that are durable and visible; never ahead of `staged`.
+    applied: VersionVector,
+    ancestry: Arc<Ancestry>,
+    /// The ops that the log no longer contains.
+    floor: VersionVector,
+    installations: u64,
+    /// The positions of the last staged op and of the last durable op.
+    position: u64,
+    durable: u64,
+    staged_totals: Totals,
+    applied_totals: Totals,
+    overlay: Overlay,
+    dot_cache: DotCache,
+    pending: VecDeque<Staged>,
+    answers: VecDeque<PendingAnswer>,
+    buffer: DeliveryBuffer,
+    deferred: DeferredWork,
+    /// The memory for the values that the staged ops [keep](apply).
+    kept_bytes: usize,
+    links: Vec<Link>,
+    /// The time of the last [`Input::Hurry`].
+    hurried: Option<MonoMs>,
+    /// One for each link.
+    horizons: Vec<PeerHorizon>,
+    /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
+    unknown: BTreeMap<NodeId, WallMs>,
+    idempotency: IdempotencyCache,
+    duplicate_ids: DuplicateIds,
+    /// The newest protocol that all peers speak.
+    writable: MinProtocol,
+    read_only: bool,
+    /// Whether stored keys are damaged, so that this node needs a peer's state.
+    wants_state: bool,
+    disk_shortage: DiskShortage,
+    received_ops: u64,
+    redundant_ops: u64,
+    received_pushes: u64,
+    expired_keys: u64,
+    late_messages: u64,
+    late_entries: u64,
+    lost_updates: u64,
+    pops: DoublePops,
+    ordered_ops: OrderedOps,
+}
+
+impl Replica {
+    /// Creates a replica that continues from what its store holds.
+    pub fn new(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> Self {
+        let Recovered { checkpoint, ancestry, keyed, floor } = recovered;
+        Self {
+            boot: seed.boot,
+            statements: 0,
+            random: SplitMix64(seed.random),
+            clock: HybridClock::resume(checkpoint.hlc),
+            cluster_clock: ClusterClock::new(options.peers.len()),
+            now: Now::default(),
+            origin: None,
+            changed: BTreeMap::new(),
+            staged: checkpoint.vector.clone(),
+            applied: checkpoint.vector,
+            ancestry: Arc::new(ancestry),
+            floor,
+            installations: 0,
+            position: checkpoint.position,
+            durable: checkpoint.position,
+            staged_totals: checkpoint.totals,
+            applied_totals: checkpoint.totals,
+            overlay: Overlay::new(seed.boot),
+            dot_cache: DotCache::new(options.dot_cache_bytes, seed),
+            pending: VecDeque::new(),
+            answers: VecDeque::new(),
+            buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
+            deferred: DeferredWork::default(),
+            kept_bytes: 0,
+            links: options.peers.iter().map(|node| Link::new(*node)).collect(),
+            hurried: None,
+            horizons: vec![PeerHorizon::default(); options.peers.len()],
+            unknown: BTreeMap::new(),
+            idempotency: IdempotencyCache::new(keyed),
+            duplicate_ids: DuplicateIds::default(),
+            writable: MinProtocol::V5,
+            read_only: false,
+            wants_state: false,
+            disk_shortage: DiskShortage::Nothing,
+            received_ops: 0,
+            redundant_ops: 0,
+            received_pushes: 0,
+            expired_keys: 0,
+            late_messages: 0,
+            late_entries: 0,
+            lost_updates: 0,
+            pops: DoublePops::default(),
+            ordered_ops: OrderedOps::default(),
+            options,
+        }
+    }
+
+    /// Takes one input and returns what to do. Reads from `states` only the keys that an op writes, as of the last
+    /// commit that it was told of or a later one.
+    pub fn handle(&mut self, now: Now, input: Input, states: &dyn KeyStates) -> Vec<Effect> {
+        self.set_time(now);
+        let mut effects = Vec::new();
+        // A new write is not durable yet, so there is nothing to send to peers.
+        let may_offer = !matches!(input, Input::Write { .. });
+        match input {
+            Input::Write { request, write } => self.write(now, request, write, Scans::new(), states, &mut effects),
+            Input::Push { request, push } => self.receive(now, request, push, states, &mut effects),
+            Input::Answered { link, carried, answer } => self.answered(now, link, &carried, answer, &mut effects),
+            Input::SendFailed { link, rejection } => self.send_failed(now, link, rejection, &mut effects),
+            Input::Persisted { through } => self.persisted(through, &mut effects),
+            Input::PersistFailed => self.persist_failed(&mut effects),
+            Input::ChunkAnswered { link, answer, accepted } => {
+                self.chunk_answered(now, link, answer, accepted, &mut effects)
+            }
+            Input::Trimmed { floor } => self.trimmed(&floor),
+            Input::Installed(installed) => self.installed(now, *installed, states, &mut effects),
+            Input::WantsState(wants) => {
+                self.wants_state = wants;
+                self.make_all_links_due();
+            }
+            Input::RoundTrip { link, took_ms } => self.note_round_trip(link, took_ms),
+            Input::Ask { link } => self.ask(link),
+            Input::Hurry => self.hurry(now.mono),
+            Input::Tick => {}
+            Input::Resume => self.resume(now, states, &mut effects),
+        }
+        if may_offer {
+            self.expire_duplicate_ids(now.mono, &mut effects);
+            self.offer_all(now, &mut effects);
+        }
+        effects
+    }
+
+    /// Tells the time without another input. The first [view](Self::view) needs this to know cluster time.
+    pub fn set_time(&mut self, now: Now) {
+        self.now = now;
+        self.cluster_clock.read_own(now);
+    }
+
+    /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) keep to its forms.
+    pub fn set_writable(&mut self, protocol: MinProtocol) {
+        self.writable = protocol;
+    }
+
+    fn cluster_time(&self) -> WallMs {
+        self.cluster_clock.time().at(self.now.mono)
+    }
+
+    /// Returns cluster time, unless it is [disputed](ClusterClock::is_disputed).
+    fn undisputed_time(&self) -> Option<WallMs> {
+        (!self.cluster_clock.is_disputed()).then(|| self.cluster_time())
+    }
+
+    /// Returns when the replica needs an [`Input::Tick`], unless another input comes first. `None`: it needs none.
+    pub fn due(&self) -> Option<MonoMs> {
+        self.links.iter().filter_map(Link::due).chain(self.duplicate_ids.due()).min()
+    }
+
+    /// Returns what storage persists together with the last staged op.
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
+            vector: self.staged.clone(),
+            position: self.position,
+            hlc: self.clock.last(),
+            totals: self.staged_totals,
+        }
+    }
+
+    pub fn view(&self) -> View {
+        View {
+            vector: self.applied.clone(),
+            position: self.durable,
+            ancestry: self.ancestry.clone(),
+            floor: self.floor.clone(),
+            links: self.links.iter().map(Link::view).collect(),
+            totals: self.applied_totals,
+            read_only: self.read_only,
+            out_of_incarnations: self.is_out_of_incarnations(),
+            waiting_ops: self.buffer.len(),
+            waiting_bytes: self.buffer.bytes(),
+            buffer_full: self.buffer.is_full(),
+            has_oversized_op: !self.deferred.oversized.is_empty(),
+            waiting_for: self.buffer.missing().take(MAX_SHOWN_MISSING).collect::<BTreeSet<Dot>>(),
+            received_ops: self.received_ops,
+            redundant_ops: self.redundant_ops,
+            received_pushes: self.received_pushes,
+            installations: self.installations,
+            duplicate_ids: self.duplicate_ids.view(),
+            unknown_members: self.unknown_members(),
+            time: self.cluster_clock.time(),
+            horizon: self.horizon(),
+            expired_keys: self.expired_keys,
+            late_messages: self.late_messages,
+            double_pops: self.pops.count,
+            late_entries: self.late_entries,
+            lost_updates: self.lost_updates,
+            two_primaries: self.ordered_ops.two_primaries.clone(),
+        }
+    }
+
+    fn statement(&mut self) -> Statement {
+        self.statements += 1;
+        Statement {
+            node: self.options.node,
+            boot: self.boot,
+            number: self.statements,
+            vector: self.applied.clone(),
+            protocol: Protocol::OWN,
+            wants_state: self.wants_state
+                || !self.deferred.oversized.is_empty()
+                || self.disk_shortage == DiskShortage::PeerOps,
+            is_full: self.disk_shortage == DiskShortage::PeerOps,
+            clock: Some(self.now.wall),
+        }
+    }
+}
+
+const MAX_SHOWN_MISSING: usize = 16;
+
+/// The generator of Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", 2014.
+#[derive(Debug)]
+struct SplitMix64(u64);
+
+impl SplitMix64 {
+    fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut bits = self.0;
+        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        bits ^ (bits >> 31)
+    }
+
+    fn incarnation(&mut self) -> Incarnation {
+        Incarnation(self.next())
+    }
+}

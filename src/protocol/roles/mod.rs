@@ -1,0 +1,276 @@
+//! The rule by which a node chooses the primary, from the [`RoleReport`]s of its peers. It has no votes and no quorum.
+//!
+//! 1. A node that reaches no *claim* to the role makes one. The others follow that claim for as long as it lasts.
+//! 2. Of two claims, the one with more followers is stronger, then the newer one. A node counts the followers of both in
+//!    the reports that it has itself, because a rival that was frozen still believes in its followers.
+//! 3. A node gives its claim up for a stronger one if their nodes reach each other, or if a majority follows that claim.
+//!
+//! So the role comes to rest under any lasting pattern of cuts: the node of a new claim reaches no rival, so no rival gives
+//! up for it until it has a majority, and then no claim is stronger. Without the condition in rule 3, one-way cuts in a
+//! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
+//!
+//! Ordered databases add two rules:
+//!
+//! 4. A node with ordered databases counts only the claims of *linked* peers: those that it reaches, and that reach it.
+//!    Its writes travel one way, and their ops the other.
+//! 5. A primary has two *duties*: Sentinel clients need its address, and ordered writes need its setting. A node counts only
+//!    claims with all duties that it has itself, and a claim with more duties is always stronger.
+//!
+//! The result is the [`Directory`], from which a node answers Sentinel clients.
+
+mod directory;
+mod handover;
+#[cfg(test)]
+mod network;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use directory::Announcer;
+pub use directory::{Directory, ListedPeer, Primary};
+use handover::Handover;
+pub use handover::{HeldOps, ReplyVerdict, Route, Standing, WriteTicket};
+
+use crate::causality::NodeId;
+use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
+use crate::replica::{LinkId, MonoMs};
+
+/// Time enough for a round of reports. A node claims the role only when it has been available for so long, so that its
+/// peers know of it. It also waits so long for each peer that may make its claim needless.
+const CLAIM_DELAY_MS: u64 = 1_000;
+
+/// A node that has not decided for so long was frozen, and its reports are too old for a claim.
+const FROZEN_MS: u64 = 2_000;
+
+/// How long after its start a node with ordered databases may be stranded at the earliest.
+const CATCH_UP_MS: u64 = 2_000;
+
+/// What a node can do for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fitness {
+    Serving,
+    /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
+    ReadOnly,
+    /// It lacks older ops of a peer.
+    CatchingUp,
+    /// It lacks older ops of a peer, and has never caught up. So it may have no data at all.
+    Joining,
+    /// It drains or stops.
+    Unfit,
+}
+
+#[derive(Clone, Debug)]
+enum PeerRole {
+    Unasked,
+    Away { last: Option<RoleReport> },
+    Answered { report: RoleReport, round_trip: Duration },
+}
+
+impl PeerRole {
+    fn last_report(&self) -> Option<&RoleReport> {
+        match self {
+            Self::Unasked => None,
+            Self::Away { last } => last.as_ref(),
+            Self::Answered { report, .. } => Some(report),
+        }
+    }
+}
+
+/// The reports that a node has.
+#[derive(Clone, Debug)]
+struct RoleView {
+    own: RoleReport,
+    /// In the configured order.
+    peers: Vec<PeerRole>,
+}
+
+impl RoleView {
+    fn answers(&self) -> impl Iterator<Item = (&RoleReport, Duration)> {
+        self.peers.iter().filter_map(|peer| match peer {
+            PeerRole::Answered { report, round_trip } => Some((report, *round_trip)),
+            PeerRole::Unasked | PeerRole::Away { .. } => None,
+        })
+    }
+
+    fn peer_reports(&self) -> impl Iterator<Item = &RoleReport> {
+        self.answers().map(|(report, _)| report)
+    }
+
+    fn all_reports(&self) -> impl Iterator<Item = &RoleReport> {
+        self.peer_reports().chain([&self.own])
+    }
+
+    fn unasked(&self) -> usize {
+        self.peers.iter().filter(|peer| matches!(peer, PeerRole::Unasked)).count()
+    }
+
+    /// Whether clients should use a node: it serves, or it is read-only and none is better.
+    fn is_available(&self, node: &RoleReport) -> bool {
+        let is_better = |other: &RoleReport| other.is_serving && other.takes_part();
+        let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
+        node.is_serving || (node.is_read_only == Some(true) && is_last_resort())
+    }
+
+    fn is_eligible(&self, node: &RoleReport) -> bool {
+        node.takes_part() && self.is_available(node)
+    }
+
+    fn followers(&self, of: &RoleReport) -> usize {
+        self.all_reports().filter(|report| report.node != of.node && report.primary == Some(of.node)).count()
+    }
+
+    fn has_majority(&self, claim: &RoleReport) -> bool {
+        2 * (self.followers(claim) + 1) > self.peers.len() + 1
+    }
+
+    /// Returns a peer of release 0.3.0. It knows neither rule 4 nor rule 5, so no node applies them beside it.
+    fn older_peer(&self) -> Option<&RoleReport> {
+        self.peer_reports().find(|peer| peer.reached.is_none())
+    }
+
+    fn orders(&self, node: &RoleReport) -> bool {
+        node.order.is_some() && self.older_peer().is_none()
+    }
+
+    fn is_linked(&self, node: &RoleReport) -> bool {
+        node.node == self.own.node || node.reaches(self.own.node)
+    }
+
+    /// Rules 4 and 5.
+    fn may_follow(&self, node: &RoleReport) -> bool {
+        let suits_sentinel = self.own.address.is_none() || node.address.is_some();
+        let suits_writes = !self.orders(&self.own) || (self.orders(node) && self.is_linked(node));
+        suits_sentinel && suits_writes && self.is_eligible(node)
+    }
+
+    /// Returns how long this node leaves a vacant role to its peers.
+    fn claim_delay_ms(&self) -> u64 {
+        // A peer with a lower id comes first. A peer that still has a primary may be right.
+        let goes_first =
+            |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
+        let delay_ms = CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64;
+        // Ordered writes wait meanwhile, so all peers share one delay. The handover makes a needless claim harmless.
+        if self.orders(&self.own) { delay_ms / self.peers.len().max(1) as u64 } else { delay_ms }
+    }
+
+    /// Returns the claim that this node keeps or follows.
+    fn best_claim(&self) -> Option<&RoleReport> {
+        let claims = || self.all_reports().filter(|report| report.claims() && self.may_follow(report));
+        let duties = |claim: &RoleReport| (claim.address.is_some(), self.orders(claim));
+        let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
+        match claims().find(|claim| Some(claim.node) == self.own.primary) {
+            None => claims().max_by_key(strength),
+            // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
+            Some(followed) if followed.node != self.own.node => Some(followed),
+            Some(own) => {
+                let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
+                rivals.chain([own]).max_by_key(strength)
+            }
+        }
+    }
+}
+
+/// One node's part in the choice. Changes take effect at the next call of [`decide`](Self::decide).
+#[derive(Clone, Debug)]
+pub struct RoleChoice {
+    view: RoleView,
+    announcer: Announcer,
+    handover: Handover,
+    decided: MonoMs,
+    available_since: Option<MonoMs>,
+    /// Since when this node could claim the role.
+    vacant_since: Option<MonoMs>,
+    is_catching_up: bool,
+    /// Whether it has had no linked peer that serves while it catches up. It then counts as serving, or its ordered writes
+    /// would have no primary. A joining node is never stranded.
+    is_stranded: bool,
+}
+
+impl RoleChoice {
+    pub fn new(own: NodeId, peers: usize) -> Self {
+        let own = RoleReport { node: own.0, ..RoleReport::default() };
+        let view = RoleView { own, peers: vec![PeerRole::Unasked; peers] };
+        Self {
+            announcer: Announcer::new(peers),
+            handover: Handover::new(peers),
+            view,
+            decided: MonoMs(0),
+            available_since: None,
+            vacant_since: None,
+            is_catching_up: false,
+            is_stranded: false,
+        }
+    }
+
+    /// Sets the addresses of the node's Redis port and Sentinel port. Only then does the node take part in the choice.
+    pub fn advertise(&mut self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
+        self.view.own.address = Some(redis);
+        self.view.own.sentinel = sentinel;
+    }
+
+    pub fn note_demand(&mut self, demand: SentinelDemand) {
+        self.view.own.demand = self.view.own.demand.max(demand);
+    }
+
+    /// Takes a peer's report and how long it took; `None` if the peer does not answer.
+    pub fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
+        self.view.peers[link.0] = match answer {
+            Some((report, round_trip)) if report.node != self.view.own.node => {
+                self.note_demand(report.demand);
+                PeerRole::Answered { report, round_trip }
+            }
+            _ => PeerRole::Away { last: self.view.peers[link.0].last_report().cloned() },
+        };
+    }
+
+    pub fn report(&self) -> &RoleReport {
+        &self.view.own
+    }
+
+    pub fn directory(&self) -> &Directory {
+        &self.announcer.directory
+    }
+
+    /// Applies the rule. It must be called several times a second.
+    pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
+        self.note_catch_up(now, fitness);
+        self.view.own.is_serving = fitness == Fitness::Serving || self.is_stranded;
+        self.view.own.is_read_only = Some(fitness == Fitness::ReadOnly);
+        self.view.own.reached = Some(self.view.peer_reports().map(|peer| peer.node).collect());
+        self.view.own.followers = self.view.followers(&self.view.own) as u32;
+        let was_frozen = now.since(self.decided) >= FROZEN_MS;
+        let since = self.available_since.filter(|_| !was_frozen).unwrap_or(now);
+        self.available_since = self.view.is_available(&self.view.own).then_some(since);
+        self.decided = now;
+        if self.view.own.takes_part() {
+            self.choose_primary(now);
+        }
+        self.announcer.update(now, &self.view);
+    }
+
+    fn note_catch_up(&mut self, now: MonoMs, fitness: Fitness) {
+        let view = &self.view;
+        self.is_catching_up = matches!(fitness, Fitness::CatchingUp | Fitness::Joining);
+        let has_no_help = view.orders(&view.own) && !view.peer_reports().any(|peer| view.may_follow(peer));
+        self.is_stranded = fitness == Fitness::CatchingUp && now.0 >= CATCH_UP_MS && (self.is_stranded || has_no_help);
+    }
+
+    fn choose_primary(&mut self, now: MonoMs) {
+        let view = &mut self.view;
+        view.own.primary = view.best_claim().map(|claim| claim.node);
+        if !view.own.claims() {
+            view.own.term = view.peer_reports().map(|peer| peer.term).fold(view.own.term, Ord::max);
+        }
+        let is_known = self.available_since.is_some_and(|since| now.since(since) >= CLAIM_DELAY_MS);
+        let may_claim = view.own.primary.is_none() && is_known && view.unasked() == 0;
+        self.vacant_since = may_claim.then(|| self.vacant_since.unwrap_or(now));
+        if self.vacant_since.take_if(|since| now.since(*since) >= view.claim_delay_ms()).is_some() {
+            view.own.primary = Some(view.own.node);
+            view.own.term = view.own.term.saturating_add(1);
+        }
+        view.own.last_primary = view.own.named();
+        debug_assert!(!view.own.claims() || view.is_eligible(&view.own));
+    }
+}

@@ -1,0 +1,209 @@
+//! The Redis protocol: a second way to the same keys. `docs/redis/overview.md` describes it for users.
+//!
+//! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
+//! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
+//! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
+//! transaction of the node, and becomes one op. The [`executor`] chooses its thread and its [`turn`].
+//! [`forwarding`] takes the writes of ordered databases to the primary.
+//! Messages travel in ops, too, and reach subscribers through [`pubsub`].
+//! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
+//!
+//! Invariants:
+//! - A reply is sent only when all that its command read or wrote is durable.
+//! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The few others
+//!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
+//! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
+//! - Memory is bounded ([`memory`]). Load makes a connection wait.
+//! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
+//! - This module does not decide anything about causality, or import `http`.
+
+mod batch;
+mod call;
+mod clients;
+mod commands;
+mod connection;
+mod cursors;
+mod element_list;
+mod error;
+mod executor;
+mod forwarding;
+mod framing;
+mod glob;
+mod limits;
+mod memory;
+mod missing;
+mod numbers;
+mod pipeline;
+mod pubsub;
+mod repeats;
+mod reply;
+pub mod scripts;
+mod sentinel;
+mod slow_log;
+mod socket;
+mod stats;
+mod telemetry;
+#[cfg(test)]
+mod tests;
+mod turn;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Instant;
+
+use causeway_net::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
+use causeway_net::security::auth::ClientAccess;
+use causeway_node::NodeHandle;
+use causeway_util::budget::{Budget, Lease};
+pub use limits::RedisLimits;
+use opentelemetry_sdk::trace::Sampler;
+pub use sentinel::MasterNames;
+pub use telemetry::RedisMetrics;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use self::clients::ClientRegistry;
+use self::connection::RedisConnection;
+use self::cursors::ScanCursors;
+use self::forwarding::Forwarding;
+use self::memory::{ALLOWANCE_BYTES, Waitlists};
+use self::missing::{MissingCommands, UnknownMasters};
+use self::pubsub::Broker;
+use self::scripts::Scripts;
+use self::slow_log::SlowLog;
+use self::stats::ServerStats;
+use self::turn::Turns;
+
+#[derive(Clone, Debug)]
+pub struct RedisOptions {
+    pub limits: RedisLimits,
+    /// For all commands in memory.
+    pub bodies: Arc<Budget>,
+    /// For all replies in memory.
+    pub answers: Arc<Budget>,
+    /// The limit for subscriptions and unread messages.
+    pub pubsub_bytes: usize,
+    /// The port that `INFO` names.
+    pub port: u16,
+    /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
+    pub only_sentinel: bool,
+    pub master_names: MasterNames,
+    pub clients: ClientAccess,
+    /// Decides which batches get a span. Without it, none does.
+    pub sampler: Option<Sampler>,
+    pub metrics: Arc<RedisMetrics>,
+}
+
+/// Serves the Redis protocol on the connections of a listener. Cheap to clone.
+#[derive(Clone)]
+pub struct RedisServer(Arc<ServerState>);
+
+struct ServerState {
+    node: NodeHandle,
+    options: RedisOptions,
+    cursors: ScanCursors,
+    turns: Turns,
+    forwarding: Forwarding,
+    slow_log: SlowLog,
+    missing: Arc<MissingCommands>,
+    unknown_masters: UnknownMasters,
+    scripts: Scripts,
+    waitlists: Waitlists,
+    broker: Arc<Broker>,
+    clients: ClientRegistry,
+    stats: ServerStats,
+    max_connections: usize,
+    listener: ListenerMetrics,
+    /// Tells monitors that the process is a new one.
+    run_id: u128,
+    started: Instant,
+}
+
+impl ServerState {
+    /// Returns the mode for `INFO` and `HELLO`.
+    fn mode(&self) -> &'static str {
+        if self.options.only_sentinel { "sentinel" } else { "standalone" }
+    }
+
+    /// Counts memory that a connection keeps between commands. `purpose` completes the refusal.
+    fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
+        let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
+        lease.resize(bytes);
+        if !lease.fits() {
+            self.options.metrics.shared.refused_bodies.inc();
+            let setting = "CAUSEWAY_MAX_BODIES_BYTES";
+            return Err(error::refusal("OOM", format!("there is no room {purpose} ({setting})")).by_limit(setting));
+        }
+        Ok(lease)
+    }
+}
+
+impl RedisServer {
+    /// `listener` has the options with which the server will be served.
+    pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
+        let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
+        let state = Arc::new(ServerState {
+            forwarding: Forwarding::new(&node, &options.metrics.ordered_batches),
+            node,
+            waitlists: Waitlists::new(&options),
+            options,
+            cursors: ScanCursors::new(),
+            turns: Turns::new(),
+            slow_log: SlowLog::new(),
+            missing: Arc::default(),
+            unknown_masters: UnknownMasters::default(),
+            scripts: Scripts::default(),
+            broker,
+            clients: ClientRegistry::default(),
+            stats: ServerStats::new(),
+            max_connections: listener.max_connections,
+            listener: listener.metrics.clone(),
+            run_id: fastrand::u128(..),
+            started: Instant::now(),
+        });
+        if !state.options.only_sentinel {
+            state.node.set_message_sink(state.broker.clone());
+            state.node.set_batch_runner(Arc::<ServerState>::downgrade(&state));
+        }
+        Self(state)
+    }
+
+    /// Tells Sentinel clients of each change, until the node has ended.
+    pub async fn keep_announcing(self) {
+        sentinel::keep_announcing(self.0).await;
+    }
+}
+
+impl WireProtocol for RedisServer {
+    fn refusal(why: ConnectionRefusal) -> String {
+        match why {
+            // Libraries recognize this text.
+            ConnectionRefusal::TooMany => "-ERR max number of clients reached\r\n".to_owned(),
+            ConnectionRefusal::TlsNeeded => {
+                "-ERR this port speaks TLS: use rediss:// or redis-cli --tls\r\n".to_owned()
+            }
+        }
+    }
+
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        endpoints: Endpoints,
+        closing: impl Future<Output = ()> + Send,
+    ) {
+        let registration = self.0.clients.register(endpoints);
+        // Each call that takes a future keeps a copy of it, for every connection. Pinned, these are only references.
+        let (mut closing, mut dismissal) = (pin!(closing), pin!(registration.entry.dismissal.notified()));
+        let closing = poll_fn(|cx| match closing.as_mut().poll(cx) {
+            Poll::Pending => dismissal.as_mut().poll(cx),
+            ready => ready,
+        });
+        tokio::select! {
+            biased;
+            () = registration.entry.killed() => {}
+            // An error means that the client is gone or too slow. A log line for each would flood the log.
+            _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing) => {}
+        }
+    }
+}

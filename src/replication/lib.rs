@@ -1,0 +1,157 @@
+//! Peers: how ops get from node to node, over HTTP/1.1.
+//!
+//! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
+//! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
+//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
+//! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes the writes of ordered databases, and
+//! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
+//! signed ([`causeway_net::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
+//! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, several at once on a long
+//! link, and reports how each went. docs/internals/protocol.md describes the messages.
+//!
+//! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
+//! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.
+//! Ops are sent only to the peer's own address. Memory is bounded on both sides. This module must not decide what to
+//! send or when to retry: the replica does.
+
+mod calls;
+mod connection;
+mod connector;
+mod failure;
+mod forwarding;
+mod receiver;
+mod reports;
+mod resolver;
+mod roles;
+mod sender;
+mod state_transfer;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod versions;
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use calls::PeerCalls;
+use causeway_net::security::auth::SharedKeyring;
+pub use causeway_net::security::guard::{GuardMetrics, HELLO_CALL};
+use causeway_net::security::tls::ActiveTls;
+use causeway_node::{NodeHandle, Observer, PendingReport};
+use causeway_protocol::replica::{LinkId, SendOrder};
+use causeway_storage::BatchLimit;
+use causeway_util::background::watched;
+use connector::Connector;
+pub use receiver::{EndpointOptions, router};
+use sender::Sender;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use transport::Transport;
+
+/// The path of the call that carries ops.
+pub const CALL: &str = "/replication/v1/push";
+
+/// The path of the call that carries a chunk of a state transfer.
+pub const TRANSFER_CALL: &str = "/replication/v1/state";
+
+/// The path of the call that asks for a node report.
+pub const REPORT_CALL: &str = "/replication/v1/facts";
+
+/// The path of the call that asks for a role report.
+pub const ROLE_CALL: &str = "/replication/v1/role";
+
+/// The first packet of a connection for role reports has this text, so that the peer can serve it apart from its clients.
+pub const ROLE_MARK: &str = "causeway-roles";
+
+/// The path of the call that carries a bundle of commands to the primary.
+pub const COMMANDS_CALL: &str = "/replication/v1/commands";
+
+/// How pushes and state transfers are sent.
+#[derive(Clone, Debug)]
+pub struct SenderOptions {
+    /// How long connecting may take, with the name look-up; three times as long with TLS.
+    pub connect_timeout: Duration,
+    /// How long a push may make no progress: the transport takes no more of it, and no answer arrives.
+    pub progress_timeout: Duration,
+    /// How long the peer's *network* may leave sent data unacknowledged (only on Linux). This is shorter than
+    /// `progress_timeout`, so a cut is noticed soon. A peer with a slow disk still acknowledges data and gets the
+    /// longer time.
+    pub unacknowledged_timeout: Duration,
+    /// How long a peer may take to answer the last chunk of a state, because it installs the state first.
+    pub install_timeout: Duration,
+    /// How long a state transfer may make no progress; longer than `install_timeout`. An open transfer keeps ops in the
+    /// log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
+    pub stuck_timeout: Duration,
+    /// How long an unused connection is kept. The peer must keep it longer, or a request could meet its end.
+    pub idle_timeout: Duration,
+    /// How much one push, or chunk of a state, carries. After one that stalled, smaller ones follow until they get
+    /// through.
+    pub batch: BatchLimit,
+    /// The most bytes per second of a state transfer to one peer; `None`: no limit.
+    pub state_bytes_per_second: Option<NonZeroU64>,
+    /// The secrets that sign requests.
+    pub keys: SharedKeyring,
+    /// The certificates for `https://`: those to trust, and the one to show.
+    pub tls: ActiveTls,
+    /// Where the node asks for role reports; by default, beside the senders.
+    pub role_runtime: Option<Handle>,
+}
+
+impl Default for SenderOptions {
+    fn default() -> Self {
+        Self {
+            connect_timeout: Duration::from_millis(400),
+            progress_timeout: Duration::from_secs(2),
+            unacknowledged_timeout: Duration::from_secs(1),
+            install_timeout: Duration::from_secs(60),
+            stuck_timeout: Duration::from_secs(120),
+            idle_timeout: Duration::from_secs(30),
+            batch: BatchLimit { ops: 4096, bytes: 1 << 20 },
+            state_bytes_per_second: NonZeroU64::new(64 << 20),
+            keys: SharedKeyring::default(),
+            tls: ActiveTls::default(),
+            role_runtime: None,
+        }
+    }
+}
+
+/// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
+/// `report_requests` are in the configured order, as in the node's [`RunningNode`](causeway_node::RunningNode). A sender
+/// ends when its node does; dropping the set ends all at once. If the node takes part in the choice of the primary,
+/// it also asks each peer for its role.
+pub fn spawn(
+    urls: Vec<String>,
+    orders: Vec<mpsc::Receiver<SendOrder>>,
+    report_requests: Vec<mpsc::Receiver<PendingReport>>,
+    handle: NodeHandle,
+    observer: Arc<dyn Observer>,
+    options: SenderOptions,
+) -> JoinSet<()> {
+    let connector = Connector::new(options.connect_timeout, options.tls.clone());
+    let calls = || PeerCalls::new(options.keys.clone(), handle.members().own);
+    let mut senders = JoinSet::new();
+    senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
+    for (url, report_requests) in urls.iter().zip(report_requests) {
+        let asking = reports::ask(url.clone(), report_requests, calls(), connector.clone());
+        senders.spawn(watched(format!("the task for node reports of {url}"), asking));
+    }
+    for (url, errands) in urls.iter().zip(handle.errands()).filter(|_| handle.ordered_settings().is_some()) {
+        let transport = Transport::new(url, &options, calls(), connector.clone());
+        let sending = forwarding::keep_sending(errands, transport, handle.clone());
+        senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
+    }
+    for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
+        let transport = |connector| Transport::new(&url, &options, calls(), connector);
+        if handle.role_report().takes_part() {
+            let asking = roles::keep_asking(LinkId(index), transport(connector.marking(ROLE_MARK)), handle.clone());
+            let asking = watched(format!("the task for role reports of {url}"), asking);
+            senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));
+        }
+        let transport = transport(connector.clone());
+        let sender = Sender::new(LinkId(index), url.clone(), transport, handle.clone(), observer.clone(), &options);
+        senders.spawn(watched(format!("the sender to {url}"), sender.run(orders)));
+    }
+    senders
+}

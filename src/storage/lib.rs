@@ -1,0 +1,264 @@
+//! Storage: an op log and an embedded engine.
+//!
+//! A commit is atomic, and durable before any reader sees it. A snapshot shows the whole state as of one commit. A
+//! record that can't be read is an error, never "not found".
+//!
+//! The store is [`DiskStorage`]. This module must not decide anything about causality.
+
+pub mod backup;
+mod batch;
+#[cfg(test)]
+mod conformance;
+mod damage;
+mod disk;
+mod error;
+mod files;
+mod holds;
+mod oplog;
+mod redis_files;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+pub use batch::CommitBatch;
+use bytes::Bytes;
+use causeway_protocol::causality::{Dot, Hlc, NodeId, VersionVector};
+use causeway_protocol::format;
+pub use causeway_protocol::replica::PeerState;
+use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
+use causeway_protocol::types::{Address, Key, MinProtocol, Number, Removal, Siblings};
+pub use damage::Damage;
+pub use disk::{CountedKeys, DirectoryBuilder, DiskOptions, DiskStorage, StateBuilder};
+pub use error::{OpenError, StorageError};
+pub use holds::Hold as LogHold;
+pub use redis_files::{REDIS_FILE_REMEDY, has_redis_header, has_redis_name};
+
+use self::holds::Holds;
+
+/// The cluster and node that a data directory belongs to. Checked at every start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreIdentity {
+    pub cluster: String,
+    pub node: NodeId,
+}
+
+/// The methods of a store that tests wrap, to hold them up or make them fail. [`disk`](Self::disk) has the others.
+pub trait Storage: KeyStates + Send + Sync + 'static {
+    fn disk(&self) -> &DiskStorage;
+
+    /// Makes the ops and the checkpoint durable, all or nothing, and only then visible to readers. The ops must
+    /// be in order of position and follow the last commit. After an error, none of them is visible and every later
+    /// commit fails: what is on disk is unknown until the store is opened again.
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError>;
+
+    /// Returns the whole state as of the last commit.
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError>;
+
+    /// Drops the sections of the log that end at or before `through`, except what a hold or a state transfer needs. Also
+    /// drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the version vector of the ops that the
+    /// state includes but the log no longer has.
+    fn trim(&self, through: u64) -> Result<VersionVector, StorageError>;
+
+    /// The damage found so far. Costs next to nothing.
+    fn damage(&self) -> Damage;
+
+    /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
+    /// nothing of it before it is installed. Earlier builders become invalid.
+    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError>;
+
+    fn disk_space(&self) -> Result<DiskSpace, StorageError>;
+}
+
+/// What a store remembers about the versions in its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredVersions {
+    /// The newest version that an op or sibling in the store has ever needed.
+    pub held: MinProtocol,
+    /// False for a store that release 0.1.0 made, or that 0.2.0 restored from a backup.
+    pub began_empty: bool,
+    /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
+    pub peers: BTreeMap<String, u32>,
+}
+
+/// The data of this node into which a peer's state is merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeBase {
+    /// The whole state.
+    State,
+    /// Only the ops in the log, because the keys can't all be read. The peer's state must include all ops that the log
+    /// no longer has: else it is [unfit](StorageError::Unfit).
+    Log,
+}
+
+/// A closed part of the log, which is dropped as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSection {
+    /// The position of its last op.
+    pub last: u64,
+    /// Bytes on disk.
+    pub bytes: u64,
+    /// The highest clock reading of all ops up to its end.
+    pub ended: Hlc,
+    /// The version vector of all ops up to its end.
+    pub vector: VersionVector,
+}
+
+/// Size and free space of a disk, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    pub size: u64,
+    /// The space that is free for unprivileged users.
+    pub free: u64,
+}
+
+/// The random id of a log. It is drawn when the log is created, and never changes. A copied data directory has the id
+/// of the original.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogId(pub u64);
+
+impl fmt::Display for LogId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogSize {
+    pub ops: u64,
+    /// The encoded bytes of the ops.
+    pub bytes: u64,
+}
+
+/// The whole state as of one commit, with its version vector.
+pub trait Snapshot: Send + Sync {
+    /// The version vector of all ops that the state includes.
+    fn vector(&self) -> &VersionVector;
+
+    /// The siblings of `key`; empty if there is no such key.
+    fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;
+
+    /// The records of keys and elements. Keys have all their values.
+    fn records(&self) -> &dyn KeyStates;
+
+    /// Iterates over the keys that start with `prefix` and come after `after`, in byte order. Reads no long values: see
+    /// [`load`](Self::load).
+    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
+
+    /// Returns the siblings that a walk has found, with all their values.
+    fn load(&self, key: &str, siblings: Siblings) -> Result<Siblings, StorageError>;
+
+    /// Returns the records after `after`, in order: as many as `limit` allows (`limit.ops` counts records), at least
+    /// one, if there is any.
+    fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
+
+    /// Returns at most `limit` keys whose [removal](causeway_protocol::types::KeySummary) has the writer and the horizon of `through`, and is not
+    /// later, the earliest first. Other keys don't slow it down.
+    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError>;
+
+    /// Like [`walk`](Self::walk), but only over keys with more than one value. Other keys don't slow it down.
+    fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
+}
+
+/// Keys with their siblings, which may have expired. The store reads them as they are asked for.
+pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), StorageError>> + 'a>;
+
+/// A part of a state: consecutive records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyChunk {
+    /// Each key is followed by its elements. The siblings are `format::siblings` bytes.
+    pub keys: Vec<(Address, Bytes)>,
+    /// Whether no records follow.
+    pub is_last: bool,
+}
+
+/// The limits of one batch. A single op may exceed the bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchLimit {
+    pub ops: usize,
+    /// The encoded bytes of the ops.
+    pub bytes: usize,
+}
+
+impl BatchLimit {
+    /// The room in an empty batch.
+    fn room(self) -> BatchRoom {
+        BatchRoom { limit: self, items: 0, bytes: 0 }
+    }
+}
+
+/// A batch's limit, and how much it holds.
+struct BatchRoom {
+    limit: BatchLimit,
+    items: usize,
+    bytes: usize,
+}
+
+impl BatchRoom {
+    /// Counts one more item of so many bytes, if it fits. The first always fits.
+    fn takes(&mut self, bytes: usize) -> bool {
+        let with_it = self.bytes.saturating_add(bytes);
+        let fits = self.items == 0 || (self.items < self.limit.ops && with_it <= self.limit.bytes);
+        if fits {
+            (self.items, self.bytes) = (self.items + 1, with_it);
+        }
+        fits
+    }
+}
+
+/// An op of the log, encoded as it is sent to peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredOp {
+    /// Its position in this node's log.
+    pub position: u64,
+    pub dot: Dot,
+    /// `format::op` bytes.
+    pub bytes: Bytes,
+    /// In order of the entries. Peers don't get them.
+    pub sums: Vec<EntrySum>,
+}
+
+/// The [sum](causeway_protocol::replica::KeyUpdate::sum) that this node showed after an entry of an op.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntrySum {
+    /// The index of the entry.
+    pub entry: u32,
+    pub sum: Number,
+    /// The dots under which a client may hold the previous sum: of the counter's other parts, the one that arrived last (as
+    /// in a watch) and the newest (as in a read).
+    pub previous: Option<[Dot; 2]>,
+}
+
+impl EntrySum {
+    fn of(entry: u32, op: Dot, update: &KeyUpdate) -> Option<Self> {
+        let sum = update.sum?;
+        let mut others = update.siblings.parts().filter(|part| part.dot != op);
+        let newest = others.clone().max_by_key(|part| (part.hlc, part.dot));
+        let previous = others.next_back().zip(newest).map(|(latest, newest)| [latest.dot, newest.dot]);
+        Some(Self { entry, sum, previous })
+    }
+}
+
+impl From<&Append> for StoredOp {
+    fn from(Append { position, op, states }: &Append) -> Self {
+        let sums = (0..).zip(states).filter_map(|(entry, state)| EntrySum::of(entry, op.dot, state));
+        Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), sums: sums.collect() }
+    }
+}
+
+/// Checks that the positions of a commit follow `last` without a gap.
+fn check_order(last: u64, appends: &[Append], checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    let mut expected = last;
+    for append in appends {
+        expected += 1;
+        if append.position != expected {
+            let found = append.position;
+            return Err(StorageError::Engine(format!("a commit has position {found} where {expected} should be")));
+        }
+    }
+    if checkpoint.position != expected {
+        let found = checkpoint.position;
+        return Err(StorageError::Engine(format!("a commit up to position {expected} has the checkpoint of {found}")));
+    }
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! Small parts that several crates of the node share. They know nothing of keys, ops or peers.
+
+pub mod background;
+pub mod budget;
+pub mod text;
