@@ -2,7 +2,7 @@
 //!
 //! The arguments of a node are passed on unparsed: `config` checks them together with the other settings, so that it
 //! reports all problems at once. [`run`] executes commands as any other client would. Only results go to
-//! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`). This module must
+//! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`). This crate must
 //! not import the node or its servers.
 
 mod add;

@@ -1,6 +1,6 @@
 //! The client API. `docs/http/api.md` describes it for users.
 //!
-//! This module checks each request against all limits, calls the [`NodeHandle`], and answers with text. A refusal is a
+//! This crate checks each request against all limits, calls the [`NodeHandle`], and answers with text. A refusal is a
 //! problem with a stable `type` ([`problem::Kind`] lists them all). The request changed nothing, unless the problem
 //! says otherwise.
 //!
@@ -11,7 +11,7 @@
 //! - An answer's values and causal context are from one snapshot, taken after the node has reached the requested state.
 //! - Unknown parameters, fields and conditions could change the meaning of a request, so they are refused.
 //! - Memory is bounded.
-//! - This module does not decide anything about causality, know how anything is stored, or talk to peers.
+//! - This crate does not decide anything about causality, know how anything is stored, or talk to peers.
 
 mod admin;
 pub mod bodies;

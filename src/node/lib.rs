@@ -7,7 +7,7 @@
 //! through [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
-//! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This module
+//! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate
 //! must not know HTTP, sockets or telemetry.
 
 mod accept_times;
@@ -62,7 +62,7 @@ pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus};
 pub use messages::MessageSink;
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
-pub use ordering::{BatchRunner, Errand, OrderRefusal, OrderedWrite};
+pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use service::ServiceState;

@@ -2,7 +2,7 @@
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
 //! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
-//! answers, and the standing of [ordered writes](super::ordering). Nothing is stored.
+//! answers, and the routing of [ordered writes](super::ordering). Nothing is stored.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -79,8 +79,8 @@ impl NodeHandle {
         let view = self.view();
         choice.set_lagging(self.is_receiving_state() || view.read_only || self.shared.disk_reserve.refuses_peers());
         choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
-        let standing = choice.standing();
-        self.shared.ordering.standing.send_if_modified(|old| std::mem::replace(old, standing.clone()) != *standing);
+        let routing = choice.routing();
+        self.shared.ordering.routing.send_if_modified(|old| std::mem::replace(old, routing.clone()) != *routing);
         let (report, directory) = (choice.report(), choice.directory());
         if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
             tracing::info!(term = report.term, "node {primary} is the primary");

@@ -14,7 +14,7 @@ use causeway_protocol::types::{KeyStates, Keyspace};
 use super::ServerState;
 use super::call::{Call, ClientSession, Unfinished};
 use super::commands::CommandSpec;
-use super::error::{CommandError, Need, Reach, Result, refusal};
+use super::error::{CommandError, ErrorScope, Need, Result, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
@@ -93,7 +93,7 @@ pub(super) struct StepTime {
 }
 
 /// Why a batch has no result.
-pub(super) enum Setback {
+pub(super) enum BatchError {
     /// Nothing is written. The need arose after so many steps had finished.
     Retry {
         need: Need,
@@ -102,13 +102,13 @@ pub(super) enum Setback {
     Refusal(CommandError),
 }
 
-impl Setback {
+impl BatchError {
     fn after(finished: usize, error: CommandError) -> Self {
-        if let Reach::Retry(need) = error.reach { Self::Retry { need, finished } } else { Self::Refusal(error) }
+        if let ErrorScope::Retry(need) = error.scope { Self::Retry { need, finished } } else { Self::Refusal(error) }
     }
 }
 
-impl<E: Into<CommandError>> From<E> for Setback {
+impl<E: Into<CommandError>> From<E> for BatchError {
     fn from(error: E) -> Self {
         Self::after(0, error.into())
     }
@@ -121,7 +121,7 @@ pub(super) fn length(steps: &[Step]) -> usize {
 
 impl CommandBatch {
     /// Runs the batch on a snapshot.
-    pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun, Setback> {
+    pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun, BatchError> {
         let node = &self.server.node;
         let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
         let (result, TransactionWrite { write, .. }) = self.run(&reader)?;
@@ -129,11 +129,15 @@ impl CommandBatch {
         if write.is_empty() { Ok(result) } else { Err(bug().into()) }
     }
 
-    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, TransactionWrite), Setback> {
+    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, TransactionWrite), BatchError> {
         reader.with_records(|records| self.run_on(reader, records))
     }
 
-    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, TransactionWrite), Setback> {
+    fn run_on(
+        self,
+        reader: &KeyReader<'_>,
+        records: &dyn KeyStates,
+    ) -> Result<(BatchRun, TransactionWrite), BatchError> {
         let Self { server, steps, range, session, reply_memory, permits, write_refusal, is_ordered, may_take_parts } =
             self;
         let limits = &server.options.limits;
@@ -156,11 +160,11 @@ impl CommandBatch {
         // On a writer thread, a panic would end the node.
         let result = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()));
         let StepRunner { session, mut keys, replies, reply_memory, stats, finished, .. } = runner;
-        let last_step = result.map_err(|error| Setback::after(finished, error))?;
+        let last_step = result.map_err(|error| BatchError::after(finished, error))?;
         if !may_take_parts
             && matches!(session.unfinished, Some(Unfinished::Flush(_) | Unfinished::Removal(..) | Unfinished::Part(_)))
         {
-            return Err(Setback::Retry { need: Need::LargeTurn, finished });
+            return Err(BatchError::Retry { need: Need::LargeTurn, finished });
         }
         stats.finish();
         let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
@@ -204,7 +208,7 @@ impl StepRunner<'_> {
             match &result {
                 Ok(()) if self.session.unfinished.is_some() => return Ok(StepTime { index, began, ended }),
                 Ok(()) => self.finished += 1,
-                Err(error @ CommandError { reach: Reach::Retry(_), .. }) => return Err(error.clone()),
+                Err(error @ CommandError { scope: ErrorScope::Retry(_), .. }) => return Err(error.clone()),
                 Err(_) => {}
             }
             let is_large = ended > slice_end || self.keys.is_full() || self.replies.bytes.len() > ALLOWANCE_BYTES;
@@ -244,7 +248,7 @@ impl StepRunner<'_> {
         self.turn.deadline.set(Some(began + limit));
         let result = self.transaction(commands, began);
         self.turn.deadline.set(None);
-        if result.as_ref().is_err_and(|error| error.reach == Reach::Deadline) {
+        if result.as_ref().is_err_and(|error| error.scope == ErrorScope::Deadline) {
             let message = format!("Transaction discarded because it ran for {limit:?}: split it");
             return Err(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
         }
@@ -298,7 +302,7 @@ impl StepRunner<'_> {
         });
         stats.end(spec, keys);
         match result {
-            Err(error) if error.reach == Reach::Command => replies.push_error(&error),
+            Err(error) if error.scope == ErrorScope::Command => replies.push_error(&error),
             other => other?,
         }
         Ok(())

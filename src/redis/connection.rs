@@ -28,9 +28,9 @@ use super::telemetry::BatchTelemetry;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a closing connection goes on with a pipeline that has written. The listener waits a little longer.
-const CLOSING_PATIENCE: Duration = Duration::from_secs(2);
+const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
 const CLOSING: CommandError = error("the node closes this connection, and has stopped waiting");
@@ -90,7 +90,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             };
             self.run(steps, closing.as_mut()).await?;
         }
-        let last_moment = Instant::now() + CLOSING_PATIENCE;
+        let last_moment = Instant::now() + CLOSING_TIMEOUT;
         while !self.pipeline.has_ended && self.writes == PipelineWrites::Ran && Instant::now() < last_moment {
             let Ok(steps) = timeout_at(last_moment, self.next_steps()).await else { break };
             self.run(steps?, closing.as_mut()).await?;
@@ -138,7 +138,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     async fn until_input(&mut self) -> io::Result<bool> {
         let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
         let may_idle = self.session.is_authenticated && self.memory.is_within_allowance() && watches_little;
-        self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
+        self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + STALL_TIMEOUT));
         let arrival = async {
             match &self.subscriber {
                 None => self.socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await,

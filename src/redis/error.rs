@@ -16,13 +16,13 @@ pub(super) struct CommandError {
     /// The first word of the reply.
     pub(super) code: &'static str,
     pub(super) message: Cow<'static, str>,
-    pub(super) reach: Reach,
+    pub(super) scope: ErrorScope,
     pub(super) limit: Option<Box<LimitRefusal>>,
 }
 
 /// What an error applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum ErrorScope {
     /// The command changed nothing, and the other commands of its transaction run, as in Redis.
     Command,
     /// A refusal: nothing of the batch is written. It may occur in the middle of a command.
@@ -83,11 +83,11 @@ pub(super) const fn error(message: &'static str) -> CommandError {
 }
 
 pub(super) const fn coded(code: &'static str, message: &'static str) -> CommandError {
-    CommandError { code, message: Cow::Borrowed(message), reach: Reach::Command, limit: None }
+    CommandError { code, message: Cow::Borrowed(message), scope: ErrorScope::Command, limit: None }
 }
 
 pub(super) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>) -> CommandError {
-    CommandError { code, message: message.into(), reach: Reach::Batch, limit: None }
+    CommandError { code, message: message.into(), scope: ErrorScope::Batch, limit: None }
 }
 
 /// Refuses an amount over a limit that `setting` sets.
@@ -110,13 +110,13 @@ pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
 
 impl From<String> for CommandError {
     fn from(message: String) -> Self {
-        Self { code: "ERR", message: message.into(), reach: Reach::Command, limit: None }
+        Self { code: "ERR", message: message.into(), scope: ErrorScope::Command, limit: None }
     }
 }
 
 impl From<Need> for CommandError {
     fn from(need: Need) -> Self {
-        Self { reach: Reach::Retry(need), ..error("the node has no room for the command") }
+        Self { scope: ErrorScope::Retry(need), ..error("the node has no room for the command") }
     }
 }
 
@@ -134,7 +134,7 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::Interrupted(Interruption::Steps) => Need::LongTurn.into(),
             KeyspaceError::Interrupted(Interruption::Memory) => Need::LargeTurn.into(),
             KeyspaceError::Interrupted(Interruption::Time) => {
-                Self { reach: Reach::Deadline, ..coded("ERR", "the time is over") }
+                Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time is over") }
             }
             KeyspaceError::NoPosition => {
                 refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
@@ -172,7 +172,7 @@ impl From<SubmitError> for CommandError {
             // Not `READONLY`: a full node still deletes, and libraries would repeat that.
             SubmitError::DiskFull(_) => refusal("OOM", message),
             SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
-                Self { reach: Reach::OutcomeUnknown, ..refusal("ERR", message) }
+                Self { scope: ErrorScope::OutcomeUnknown, ..refusal("ERR", message) }
             }
             SubmitError::Draining(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {

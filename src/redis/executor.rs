@@ -13,10 +13,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{self, BatchResult, BatchRun, CommandBatch, Setback, bug};
+use super::batch::{self, BatchError, BatchResult, BatchRun, CommandBatch, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
-use super::error::{CommandError, Need, Reach, Result};
+use super::error::{CommandError, ErrorScope, Need, Result};
 use super::forwarding::StepWindow;
 use super::memory::ReplyMemory;
 use super::pipeline::Step;
@@ -157,21 +157,21 @@ impl<'a> Executor<'a> {
     /// Returns the outcome of an attempt, or plans the next one.
     fn conclude(
         &mut self,
-        attempt: Result<BatchResult, Setback>,
+        attempt: Result<BatchResult, BatchError>,
         plan: &mut Plan,
         session: &ClientSession,
     ) -> Option<Outcome> {
         match attempt {
             Ok(result) => return Some(Outcome::Done(result)),
-            Err(Setback::Retry { need: Need::Primary, finished: 0 }) => return Some(Outcome::Lacks(Need::Primary)),
-            Err(Setback::Retry { need, finished }) => self.revise(plan, need, finished),
-            Err(Setback::Refusal(error)) if error.reach == Reach::Batch && plan.range.len() > 1 => {
+            Err(BatchError::Retry { need: Need::Primary, finished: 0 }) => return Some(Outcome::Lacks(Need::Primary)),
+            Err(BatchError::Retry { need, finished }) => self.revise(plan, need, finished),
+            Err(BatchError::Refusal(error)) if error.scope == ErrorScope::Batch && plan.range.len() > 1 => {
                 self.singly_until = plan.range.end;
                 let range = self.batch_at(plan.range.start, session);
                 *plan =
                     Plan { range, is_ordered: plan.is_ordered, shares_bundle: plan.shares_bundle, ..Plan::default() };
             }
-            Err(Setback::Refusal(error)) => return Some(Outcome::Refused { steps: plan.range.len(), error }),
+            Err(BatchError::Refusal(error)) => return Some(Outcome::Refused { steps: plan.range.len(), error }),
         }
         None
     }
@@ -231,7 +231,7 @@ impl<'a> Executor<'a> {
         session: &ClientSession,
         reply_memory: ReplyMemory,
         trace: Option<TraceContext>,
-    ) -> Result<BatchResult, Setback> {
+    ) -> Result<BatchResult, BatchError> {
         let (place, write_refusal) = self.place(plan, session);
         let counts_keys = place != Place::Here && self.has(plan, |spec| spec.has(Flag::CountsKeys));
         let mut permits = TurnPermits::default();
@@ -285,7 +285,12 @@ impl<'a> Executor<'a> {
         Ok(permits)
     }
 
-    async fn write(&self, batch: CommandBatch, plan: &Plan, trace: Option<TraceContext>) -> Result<BatchRun, Setback> {
+    async fn write(
+        &self,
+        batch: CommandBatch,
+        plan: &Plan,
+        trace: Option<TraceContext>,
+    ) -> Result<BatchRun, BatchError> {
         self.server.broker.until_room().await;
         let bytes = plan.op_bytes.max(self.steps[plan.range.clone()].iter().map(Step::memory_bytes).sum());
         let (mut run, op) = self.server.node.transact(bytes, trace, move |reader| batch.run(reader)).await?;

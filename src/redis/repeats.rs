@@ -13,7 +13,7 @@
 //! not close a connection in a pipeline that has written. The protocol does not mark the end of a pipeline. A node takes
 //! it to end when a reply is ready, and the client has sent nothing more.
 
-use super::error::{CommandError, Reach};
+use super::error::{CommandError, ErrorScope};
 
 /// What has happened to the writes of a connection's current pipeline.
 #[derive(Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl PipelineWrites {
         match (&self, error.code) {
             (Self::Ran, "READONLY") => return CommandError { code: "ERR", ..error },
             (Self::None, "READONLY") => *self = Self::Refused(error.clone()),
-            _ if error.reach == Reach::OutcomeUnknown => *self = Self::Ran,
+            _ if error.scope == ErrorScope::OutcomeUnknown => *self = Self::Ran,
             _ => {}
         }
         error

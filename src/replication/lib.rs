@@ -11,7 +11,7 @@
 //!
 //! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
 //! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.
-//! Ops are sent only to the peer's own address. Memory is bounded on both sides. This module must not decide what to
+//! Ops are sent only to the peer's own address. Memory is bounded on both sides. This crate must not decide what to
 //! send or when to retry: the replica does.
 
 mod calls;
@@ -137,9 +137,9 @@ pub fn spawn(
         let asking = reports::ask(url.clone(), report_requests, calls(), connector.clone());
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
-    for (url, errands) in urls.iter().zip(handle.errands()).filter(|_| handle.ordered_settings().is_some()) {
+    for (url, items) in urls.iter().zip(handle.bundle_items()).filter(|_| handle.ordered_settings().is_some()) {
         let transport = Transport::new(url, &options, calls(), connector.clone());
-        let sending = forwarding::keep_sending(errands, transport, handle.clone());
+        let sending = forwarding::keep_sending(items, transport, handle.clone());
         senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {

@@ -37,7 +37,7 @@ const ROOM_UNIT_BYTES: usize = 1 << 10;
 
 /// How long a push may wait for room, and for more of its body. This is longer than a sender waits, so that the sender
 /// gives up first and reports it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Larger pushes are not decoded on the threads that serve requests.
 const MAX_DECODED_INLINE_BYTES: usize = 32 << 10;
@@ -105,7 +105,7 @@ impl Endpoint {
         let Ok(_room) = self.room.try_acquire_many(self.units(length)) else {
             // The sender takes a request that breaks off for one that may have run.
             let mut chunks = request.into_body().into_data_stream();
-            while let Ok(Some(Ok(_))) = timeout(PATIENCE, chunks.next()).await {}
+            while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
             return Ok(forwarding::encode_answer(&forwarding::BundleAnswer::Declined));
         };
         let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
@@ -135,7 +135,7 @@ impl Endpoint {
     }
 
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PushRefusal> {
-        match timeout(PATIENCE, self.room.clone().acquire_many_owned(self.units(bytes))).await {
+        match timeout(PUSH_TIMEOUT, self.room.clone().acquire_many_owned(self.units(bytes))).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(PushRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
         }
@@ -224,7 +224,7 @@ async fn read(body: Body, length: usize) -> Result<Vec<u8>, PushRefusal> {
     let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
     loop {
-        match timeout(PATIENCE, chunks.next()).await {
+        match timeout(PUSH_TIMEOUT, chunks.next()).await {
             Err(_) => {
                 return Err(PushRefusal::Bad(
                     StatusCode::REQUEST_TIMEOUT,

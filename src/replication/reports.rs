@@ -27,7 +27,7 @@ use super::connector::Connector;
 const MAX_REQUEST_BYTES: usize = 4 << 10;
 
 /// How long an answer may take altogether. Requesters wait less.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many requests to one peer are under way at a time.
 const MAX_ASKING: usize = 4;
@@ -62,7 +62,7 @@ pub(super) async fn ask(
 
 async fn fetch(url: &str, calls: &PeerCalls, request: &ReportRequest, connector: &Connector) -> Option<NodeReport> {
     // Each request uses a new connection, because another node may have the address by then.
-    let client = connector.client(url, &connector.tls()).timeout(PATIENCE).build().ok()?;
+    let client = connector.client(url, &connector.tls()).timeout(REPORT_TIMEOUT).build().ok()?;
     let connect_timeout = connector.timeout(url);
     let wire = PeerConnection { client: &client, url, connect_timeout, progress: Arc::new(LastProgress::new()) };
     let reply = calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
@@ -83,7 +83,7 @@ pub(super) async fn refresh_regularly(node: NodeHandle) {
             () = node.ended() => return,
             () = sleep(pause) => {}
         }
-        node.inspector().ask(None, PATIENCE).await;
+        node.inspector().ask(None, REPORT_TIMEOUT).await;
         pause = EVERY;
     }
 }
@@ -128,7 +128,7 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, expected));
     }
     let body: Body = request.into_body();
-    let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, MAX_REQUEST_BYTES)).await;
+    let bytes = tokio::time::timeout(REPORT_TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await;
     let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()))?;
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
     let request = report::decode_request(&bytes).map_err(|error| bad(error.to_string()))?;

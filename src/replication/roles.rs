@@ -16,7 +16,7 @@ use super::reports::read_request;
 use super::transport::Transport;
 
 const PAUSE: Duration = Duration::from_millis(250);
-const PATIENCE: Duration = Duration::from_secs(1);
+const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
 /// may come from a stale connection.
@@ -26,7 +26,7 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
     loop {
         let (to, began) = (node.view().links[link.0].node.map(|node| node.0), Instant::now());
         let request = report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from });
-        let answer = transport.role(request, PATIENCE).await.ok();
+        let answer = transport.role(request, ROLE_TIMEOUT).await.ok();
         let is_first_failure = answer.is_none() && !has_failed;
         has_failed = answer.is_none();
         if is_first_failure {

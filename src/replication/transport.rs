@@ -78,10 +78,10 @@ impl Transport {
 
     pub(super) async fn commands(&self, bundle: Bundle) -> Result<BundleAnswer, PushFailure> {
         /// A flush can take minutes. Role reports tell much sooner that a primary is gone.
-        const PATIENCE: Duration = Duration::from_secs(3_600);
+        const BUNDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
         let body = forwarding::encode_bundle(&bundle);
         drop(bundle);
-        self.exchange(COMMANDS_CALL, body.into(), PATIENCE, forwarding::decode_answer).await
+        self.exchange(COMMANDS_CALL, body.into(), BUNDLE_TIMEOUT, forwarding::decode_answer).await
     }
 
     /// `patience`: how long the exchange may make no progress.

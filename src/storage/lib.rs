@@ -3,7 +3,7 @@
 //! A commit is atomic, and durable before any reader sees it. A snapshot shows the whole state as of one commit. A
 //! record that can't be read is an error, never "not found".
 //!
-//! The store is [`DiskStorage`]. This module must not decide anything about causality.
+//! The store is [`DiskStorage`]. This crate must not decide anything about causality.
 
 pub mod backup;
 mod batch;

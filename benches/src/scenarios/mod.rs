@@ -15,8 +15,8 @@ mod keys;
 mod latency;
 mod messages;
 mod nodes;
-mod ordered;
 mod overload;
+mod ranked;
 mod reads;
 mod replicas;
 mod resp;
@@ -57,9 +57,9 @@ pub const SCENARIOS: &[Scenario] = &[
         run: collections::run_all,
     },
     Scenario {
-        name: "ordered",
+        name: "ranked",
         about: "a sorted set of a million members; a queue after ten million jobs",
-        run: ordered::run_all,
+        run: ranked::run_all,
     },
     Scenario { name: "restarts", about: "a leaderboard and a counter after 300 restarts", run: restarts::run_all },
     Scenario { name: "streams", about: "64 clients add to a capped stream, or read as a group", run: streams::run_all },

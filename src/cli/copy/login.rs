@@ -19,7 +19,7 @@ use crate::nodes::{read_authorities, tls_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A plain port may take a handshake for an unfinished command, and never answer. After this time, it gets a plain `PING`.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of TLS that both sides share.
 pub(super) struct SharedTls<'a> {
@@ -65,7 +65,7 @@ async fn open_tls(address: &ServerAddress, connector: TlsConnector) -> Result<Re
     let name = ServerName::try_from(address.host.clone()).map_err(|error| failed(address, error))?;
     let handshake = connector.connect(name, open_tcp(address).await?);
     let found_plain = async {
-        sleep(HANDSHAKE_PATIENCE).await;
+        sleep(HANDSHAKE_TIMEOUT).await;
         if !answers_without_tls(address).await {
             pending::<()>().await;
         }

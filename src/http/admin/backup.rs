@@ -85,7 +85,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
         };
         match why {
             Err(BackupFailure::TooSlow) => {
-                tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_patience);
+                tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_timeout);
             }
             Err(BackupFailure::TokenWithdrawn) => {
                 tracing::warn!("a backup was cut off: its token was withdrawn")
@@ -159,7 +159,7 @@ async fn send(
             return Err(BackupFailure::TokenWithdrawn);
         }
         let sent = parts.send(BackupChunk { bytes: bytes.into(), is_last });
-        match timeout(state.options.backup_patience, sent).await {
+        match timeout(state.options.backup_timeout, sent).await {
             Ok(sent) => sent.map_err(|_| BackupFailure::Gone),
             Err(_) => Err(BackupFailure::TooSlow),
         }

@@ -27,10 +27,10 @@ use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::view::{self, time, vector};
 
 /// How long this node waits for the reports of others.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the first event of a stream waits for them, because a person may be waiting for the page.
-const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Concurrent streams of events.
 pub(super) const MAX_WATCHERS: usize = 64;
@@ -190,7 +190,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 )]
 pub(super) async fn cluster(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let reports = state.inspector.ask(None, PATIENCE).await;
+    let reports = state.inspector.ask(None, REPORT_TIMEOUT).await;
     let nodes = nodes(&state, reports).await?;
     Ok(view::json(&whole(&state, &nodes)))
 }
@@ -244,7 +244,7 @@ pub(super) async fn events(State(state): SharedClusterState, request: Request) -
         let detail = "this node has reached its limit of cluster event streams";
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
-    let nodes = nodes(&state, state.inspector.ask(None, FIRST_PATIENCE).await).await?;
+    let nodes = nodes(&state, state.inspector.ask(None, FIRST_REPORT_TIMEOUT).await).await?;
     let first = event(&state, &nodes);
     let watcher = ClusterWatcher { state: state.clone(), shown: nodes, at: Instant::now() };
     Ok(sse::answer(&request, &state.options, &state.answers, first, place, |events| watcher.run(events)))
@@ -290,7 +290,7 @@ impl ClusterWatcher {
             }
             let asking = node.clone();
             // Nodes that don't answer must not delay this event. New reports are in the next one.
-            tokio::spawn(async move { asking.inspector().ask(None, PATIENCE).await });
+            tokio::spawn(async move { asking.inspector().ask(None, REPORT_TIMEOUT).await });
             // The error was logged already.
             let nodes = nodes(&self.state, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
             if self.at.elapsed() >= LONGEST_PAUSE || !same(&nodes, &self.shown) {

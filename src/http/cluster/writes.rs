@@ -12,7 +12,7 @@ use causeway_protocol::replica::{LinkView, Op, OpRange, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::overview::PATIENCE;
+use super::overview::REPORT_TIMEOUT;
 use super::status::names;
 use super::{ClusterState, SharedClusterState};
 use crate::common::blocking::blocking;
@@ -102,7 +102,7 @@ pub(super) async fn receipt(
     if dot.counter > MAX_COUNTER {
         return Err(Problem::new(Kind::BadDot, format!("{dot} has an invalid counter")));
     }
-    let reports = state.inspector.ask(Some(dot), PATIENCE).await;
+    let reports = state.inspector.ask(Some(dot), REPORT_TIMEOUT).await;
     let view = state.node.view();
     let includes = |link: &LinkView| link.vector.as_ref().is_some_and(|theirs| view.ancestry.covers(theirs, dot));
     let says = |report: &Option<PeerReport>| of_write(report.as_ref(), dot).is_some_and(|receipt| receipt.has);
@@ -120,7 +120,7 @@ fn of_write(report: Option<&PeerReport>, dot: Dot) -> Option<&WriteReceipt> {
 /// Returns the problem for a write that no node has, of those that could be asked. The others may have it.
 fn unknown(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Problem {
     let answered = |report: &Option<PeerReport>| {
-        report.as_ref().is_some_and(|report| report.at.elapsed() <= 2 * PATIENCE)
+        report.as_ref().is_some_and(|report| report.at.elapsed() <= 2 * REPORT_TIMEOUT)
             && of_write(report.as_ref(), dot).is_some()
     };
     let addresses = state.node.members().addresses.iter().zip(reports);

@@ -26,7 +26,7 @@ const MAKING: usize = 8;
 
 /// How many more may wait for their turn, and for how long.
 const WAITING: usize = 256;
-const PATIENCE: Duration = Duration::from_secs(1);
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Counts the large answers of a node.
 pub(crate) struct AnswerMemory {
@@ -81,10 +81,10 @@ impl AnswerMemory {
         .await
     }
 
-    /// Counts the memory of a piece of a stream. Waits up to `patience` for room.
-    pub(crate) async fn hold_in(&self, patience: Duration, mut piece: Bytes) -> Option<Bytes> {
+    /// Counts the memory of a piece of a stream. Waits up to `max_wait` for room.
+    pub(crate) async fn hold_in(&self, max_wait: Duration, mut piece: Bytes) -> Option<Bytes> {
         const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + max_wait;
         loop {
             match self.try_hold(piece) {
                 Ok(held) => return Some(held),
@@ -114,7 +114,7 @@ impl AnswerMemory {
         }
         let busy = || self.refusal(format!("{} requests for many keys are running or waiting", MAKING + WAITING));
         let place = self.places.clone().try_acquire_owned().map_err(|_| busy())?;
-        match timeout(PATIENCE, self.making.clone().acquire_owned()).await {
+        match timeout(TURN_TIMEOUT, self.making.clone().acquire_owned()).await {
             Ok(Ok(turn)) => Ok([turn, place]),
             _ => Err(busy()),
         }

@@ -61,11 +61,11 @@ pub struct HttpOptions {
     /// The longest wait that a request can ask for. A longer one is cut to this.
     pub max_wait: Duration,
     /// How long a watch waits for a client that reads nothing, before the watch ends.
-    pub watch_patience: Duration,
+    pub watch_timeout: Duration,
     /// How long a watch may be silent before it sends its cursor.
     pub watch_keep_alive: Duration,
     /// How long a backup waits for a client that reads nothing, before the backup ends.
-    pub backup_patience: Duration,
+    pub backup_timeout: Duration,
     /// Becomes true when the node is stopping. Streams then end.
     pub stopping: Option<watch::Receiver<bool>>,
     /// The source revision that this program was built from, if known.
@@ -95,9 +95,9 @@ impl Default for HttpOptions {
             body_timeout: Duration::from_secs(30),
             default_wait: Duration::from_secs(2),
             max_wait: Duration::from_secs(30),
-            watch_patience: Duration::from_secs(30),
+            watch_timeout: Duration::from_secs(30),
             watch_keep_alive: Duration::from_secs(15),
-            backup_patience: Duration::from_secs(60),
+            backup_timeout: Duration::from_secs(60),
             stopping: None,
             revision: None,
             traces_url: None,

@@ -90,7 +90,7 @@ pub(crate) fn event(name: EventName, id: Option<&dyn Display>, data: &impl Seria
 /// Sends the events of a stream.
 pub(crate) struct EventSender {
     pieces: mpsc::Sender<Bytes>,
-    patience: Duration,
+    max_wait: Duration,
     answers: Arc<AnswerMemory>,
 }
 
@@ -98,8 +98,8 @@ impl EventSender {
     /// Sends a piece: one or more whole events. Waits until the client has taken the previous one.
     pub(crate) async fn send(&self, piece: Bytes) -> Result<(), StreamEnd> {
         // A large piece waits until the memory for large answers has room.
-        let piece = self.answers.hold_in(self.patience, piece).await.ok_or(StreamEnd::TooSlow)?;
-        match timeout(self.patience, self.pieces.send(piece)).await {
+        let piece = self.answers.hold_in(self.max_wait, piece).await.ok_or(StreamEnd::TooSlow)?;
+        match timeout(self.max_wait, self.pieces.send(piece)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(StreamEnd::Gone),
             Err(_) => Err(StreamEnd::TooSlow),
@@ -126,7 +126,7 @@ where
     let ended = Arc::new(OnceLock::new());
     pieces.try_send(first).expect("there is room for the first");
     let writing =
-        write(EventSender { pieces: pieces.clone(), patience: options.watch_patience, answers: answers.clone() });
+        write(EventSender { pieces: pieces.clone(), max_wait: options.watch_timeout, answers: answers.clone() });
     let access = KeyAccess::of(request.extensions());
     let body = EventBody { options: options.clone(), access, from, ended: ended.clone(), is_over: false, _held: held };
     let stopping = options.stopping.clone();

@@ -54,7 +54,7 @@ impl Resolve {
     }
 
     /// Returns all siblings. The one that a plain answer shows comes first.
-    pub(crate) fn ordered(self, siblings: &Siblings<ShownValue>) -> Vec<&Sibling<ShownValue>> {
+    pub(crate) fn sorted(self, siblings: &Siblings<ShownValue>) -> Vec<&Sibling<ShownValue>> {
         let mut ordered: Vec<&Sibling<ShownValue>> = siblings.iter().rev().collect();
         if self == Self::Newest {
             ordered.sort_by_key(|sibling| std::cmp::Reverse((sibling.hlc, sibling.dot)));
@@ -88,7 +88,7 @@ impl<'a> KeySiblings<'a> {
         encoding: Encoding,
         mut encode: impl FnMut(&str, &ShownValue) -> Result<Option<EncodedValue>, Problem>,
     ) -> Result<Option<Self>, Problem> {
-        let mut wanted = resolve.ordered(siblings);
+        let mut wanted = resolve.sorted(siblings);
         wanted.retain(|sibling| encoding.can_express(&sibling.value));
         let mut shown = Vec::with_capacity(wanted.len());
         for sibling in &wanted {

@@ -184,7 +184,7 @@ fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
     if siblings.is_empty() {
         return Ok(view::json_of_state(catching_up, &page, page.context));
     }
-    let wanted = Resolve::Newest.ordered(&siblings).into_iter().find_map(|sibling| match &sibling.value {
+    let wanted = Resolve::Newest.sorted(&siblings).into_iter().find_map(|sibling| match &sibling.value {
         ShownValue::Collection(it) if kind.is_none_or(|kind| kind == it.kind) => Some((it, sibling.expiry)),
         _ => None,
     });
@@ -216,9 +216,9 @@ fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
     kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset, list or stream"))
 }
 
-/// A cursor is the ordered address of an element. It is short however long the name is, and it includes the type.
+/// A cursor is the ranked address of an element. It is short however long the name is, and it includes the type.
 fn cursor(element: &Element) -> String {
-    URL_SAFE_NO_PAD.encode(element.ordered_address().as_bytes())
+    URL_SAFE_NO_PAD.encode(element.ranked_address().as_bytes())
 }
 
 fn name_of_cursor(text: &str, kind: Option<CollectionType>) -> Result<Name, Problem> {

@@ -13,7 +13,7 @@ use super::Workers;
 
 const SEARCHED_BYTES: usize = 1024;
 /// A connection that is silent for so long is an ordinary one.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub struct ExpressThread {
@@ -24,7 +24,7 @@ pub struct ExpressThread {
 impl ExpressThread {
     pub(super) async fn takes(&self, stream: &TcpStream) -> bool {
         let mut first = vec![0; SEARCHED_BYTES];
-        let Ok(Ok(length)) = timeout(PATIENCE, stream.peek(&mut first)).await else { return false };
+        let Ok(Ok(length)) = timeout(FIRST_BYTES_TIMEOUT, stream.peek(&mut first)).await else { return false };
         first[..length].windows(self.mark.len()).any(|bytes| bytes == self.mark.as_bytes())
     }
 }

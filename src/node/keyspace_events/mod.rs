@@ -33,7 +33,7 @@ const BATCH_KEYS: usize = 256;
 /// Lets subscribers read while many keys expire at once.
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If cluster time goes back by more, keys that were announced are shown again, and will be announced again.
-const MAX_SETBACK_MS: u64 = 1_000;
+const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
 
 pub(super) struct KeyspaceEvents {
     flags: AtomicU16,
@@ -123,7 +123,7 @@ impl KeyspaceEvents {
     /// Announces a batch of the keys that have expired. Returns whether more may be due.
     fn announce_expired(&self) -> bool {
         let (mut state, now) = (self.state.lock(), self.cluster_time());
-        if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_SETBACK_MS < state.schedule.time().0 {
+        if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
         }

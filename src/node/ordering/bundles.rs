@@ -1,4 +1,4 @@
-//! Both ends of a [`Bundle`]: the node that sends its errands, and the primary or the witness that answers.
+//! Both ends of a [`Bundle`]: the node that sends its items, and the primary or the witness that answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use tokio::time::timeout;
 use crate::NodeHandle;
 
 /// How long a node waits for the ops of a bundle's sender. Then it declines, and the sender tries again.
-const VECTOR_PATIENCE: Duration = Duration::from_secs(1);
+const VECTOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What an ordered write needs of a peer.
-pub struct Errand {
+pub struct BundleItem {
     pub(super) ticket: WriteTicket,
-    pub(super) kind: ErrandKind,
+    pub(super) kind: BundleItemKind,
 }
 
-pub(super) enum ErrandKind {
+pub(super) enum BundleItemKind {
     /// If the sender is dropped, the batch is in doubt.
     Batch(Arc<QueuedBatch>, oneshot::Sender<BatchOutcome>),
     /// If the sender is dropped, the peer has not confirmed.
@@ -46,52 +46,52 @@ impl QueuedBatch {
     }
 }
 
-impl Errand {
+impl BundleItem {
     pub fn size(&self) -> usize {
-        if let ErrandKind::Batch(batch, _) = &self.kind { batch.size } else { 0 }
+        if let BundleItemKind::Batch(batch, _) = &self.kind { batch.size } else { 0 }
     }
 
     pub fn is_alone(&self) -> bool {
-        matches!(&self.kind, ErrandKind::Batch(batch, _) if batch.is_alone)
+        matches!(&self.kind, BundleItemKind::Batch(batch, _) if batch.is_alone)
     }
 
     pub async fn until_unwanted(&mut self) {
         match &mut self.kind {
-            ErrandKind::Batch(_, reply) => reply.closed().await,
-            ErrandKind::Witness(reply) => reply.closed().await,
+            BundleItemKind::Batch(_, reply) => reply.closed().await,
+            BundleItemKind::Witness(reply) => reply.closed().await,
         }
     }
 }
 
 impl NodeHandle {
-    /// Makes a bundle of the errands that are still wanted, and passes on their outcomes. `call` sends it once, and returns
+    /// Makes a bundle of the items that are still wanted, and passes on their outcomes. `call` sends it once, and returns
     /// `None` if the peer may have got it but has not answered.
-    pub async fn send_bundle<F>(&self, errands: Vec<Errand>, call: impl FnOnce(Bundle) -> F)
+    pub async fn send_bundle<F>(&self, items: Vec<BundleItem>, call: impl FnOnce(Bundle) -> F)
     where
         F: Future<Output = Option<BundleAnswer>>,
     {
-        let mut standing = self.shared.ordering.standing.subscribe();
-        let present = standing.borrow().ticket;
+        let mut routing = self.shared.ordering.routing.subscribe();
+        let present = routing.borrow().ticket;
         let (mut batches, mut replies, mut confirmations) = (Vec::new(), Vec::new(), Vec::new());
-        for Errand { ticket, kind } in errands {
+        for BundleItem { ticket, kind } in items {
             match kind {
-                ErrandKind::Batch(_, reply) if Some(ticket) != present => drop(reply.send(BatchOutcome::Declined)),
-                ErrandKind::Batch(batch, reply) if !reply.is_closed() => {
+                BundleItemKind::Batch(_, reply) if Some(ticket) != present => drop(reply.send(BatchOutcome::Declined)),
+                BundleItemKind::Batch(batch, reply) if !reply.is_closed() => {
                     let Some(batch) = batch.take() else { continue };
                     batches.push(batch);
                     replies.push(reply);
                 }
-                ErrandKind::Witness(reply) if Some(ticket) == present && !reply.is_closed() => {
+                BundleItemKind::Witness(reply) if Some(ticket) == present && !reply.is_closed() => {
                     confirmations.push(reply)
                 }
-                ErrandKind::Batch(..) | ErrandKind::Witness(_) => {}
+                BundleItemKind::Batch(..) | BundleItemKind::Witness(_) => {}
             }
         }
         let Some(ticket) = present.filter(|_| !replies.is_empty() || !confirmations.is_empty()) else { return };
         self.hurry();
         let answer = tokio::select! {
             answer = call(Bundle { tenure: ticket.tenure, vector: self.view().vector.clone(), batches }) => answer,
-            _ = standing.wait_for(|standing| standing.ticket != present) => None,
+            _ = routing.wait_for(|routing| routing.ticket != present) => None,
         };
         match answer {
             None => {}
@@ -109,9 +109,9 @@ impl NodeHandle {
     }
 
     pub async fn answer_bundle(&self, Bundle { tenure, vector, batches }: Bundle) -> BundleAnswer {
-        let ticket = self.shared.ordering.standing.borrow().ticket;
+        let ticket = self.shared.ordering.routing.borrow().ticket;
         let Some(ticket) = ticket.filter(|ticket| ticket.tenure == tenure) else { return BundleAnswer::Declined };
-        if timeout(VECTOR_PATIENCE, self.until_follower_has(ticket, &vector)).await != Ok(true) {
+        if timeout(VECTOR_TIMEOUT, self.until_follower_has(ticket, &vector)).await != Ok(true) {
             return BundleAnswer::Declined;
         }
         if batches.is_empty() {
@@ -133,18 +133,18 @@ impl NodeHandle {
     /// Waits until this node has some ops. Returns `false` if it leaves the ticket's tenure first, or can't store them.
     async fn until_follower_has(&self, ticket: WriteTicket, ops: &VersionVector) -> bool {
         let mut views = self.shared.view.clone();
-        let mut standing = self.shared.ordering.standing.subscribe();
+        let mut routing = self.shared.ordering.routing.subscribe();
         loop {
             // The view comes first, and the lock keeps a change of the tenure out. So the next tenure begins with these ops.
             let view = views.borrow_and_update().clone();
             let held = HeldOps { vector: &view.vector, ancestry: &view.ancestry };
-            let verdict = self.shared.roles.choice.lock().standing().at_follower(ticket, held, ops);
+            let verdict = self.shared.roles.choice.lock().routing().at_follower(ticket, held, ops);
             if verdict != ReplyVerdict::Wait || view.read_only || self.shared.disk_reserve.refuses_peers() {
                 return verdict == ReplyVerdict::Send;
             }
             tokio::select! {
                 change = views.changed() => if change.is_err() { return false },
-                _ = standing.changed() => {}
+                _ = routing.changed() => {}
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The writes of ordered databases. [`causeway_protocol::roles`] decides where they run and when they are answered; this module waits.
 //!
 //! The Redis port [opens](NodeHandle::open_ordered_write) a write and passes it a batch. At the primary, the [`BatchRunner`]
-//! runs the batch. At another node, it becomes an [`Errand`]; `replication` takes errands to the peer in [`bundles`].
+//! runs the batch. At another node, it becomes a [`BundleItem`]; `replication` takes items to the peer in [`bundles`].
 //!
 //! Promise: a batch runs at most once for each call. If the node can't tell whether it has, the outcome says so.
 
@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-pub use bundles::Errand;
-use bundles::{ErrandKind, QueuedBatch};
+pub use bundles::BundleItem;
+use bundles::{BundleItemKind, QueuedBatch};
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::{LinkId, LinkView, View};
-use causeway_protocol::roles::{ReplyVerdict, Route, Standing, WriteTicket};
+use causeway_protocol::roles::{ReplyVerdict, Route, Routing, WriteTicket};
 use causeway_protocol::types::MinProtocol;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -31,12 +31,12 @@ use super::{NodeHandle, StalledJoin, SubmitError};
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a node that stops takes at most to pass its role on, and in all, with its clients' last writes. The whole stop
 /// then stays under Docker's ten seconds.
-const RESIGN_PATIENCE: Duration = Duration::from_secs(3);
-const STOP_PATIENCE: Duration = Duration::from_secs(4);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 /// A node that lacks more of the primary's ops forwards no write. It applies so many in about a second.
 const MAX_LACKED_OPS: u64 = 100_000;
-/// How many errands wait for one peer. More clients wait for a place.
-const MAX_ERRANDS: usize = 1_024;
+/// How many items wait for one peer. More clients wait for a place.
+const MAX_QUEUED_ITEMS: usize = 1_024;
 
 /// Runs batches at the primary.
 pub trait BatchRunner: Send + Sync {
@@ -59,10 +59,10 @@ pub enum OrderRefusal {
 #[derive(Default)]
 pub(super) struct OrderedWrites {
     settings: OnceLock<OrderedSettings>,
-    pub(super) standing: watch::Sender<Standing>,
+    pub(super) routing: watch::Sender<Routing>,
     runner: OnceLock<Weak<dyn BatchRunner>>,
     /// For each link.
-    errands: OnceLock<Vec<mpsc::Sender<Errand>>>,
+    items: OnceLock<Vec<mpsc::Sender<BundleItem>>>,
     pub(super) has_resigned: AtomicBool,
     /// Each write of this node's clients shares it. A node that stops takes it for good.
     gate: RwLock<()>,
@@ -88,26 +88,26 @@ impl NodeHandle {
         self.shared.ordering.settings.get().copied()
     }
 
-    pub fn standing(&self) -> Standing {
-        self.shared.ordering.standing.borrow().clone()
+    pub fn routing(&self) -> Routing {
+        self.shared.ordering.routing.borrow().clone()
     }
 
     pub fn set_batch_runner(&self, runner: Weak<dyn BatchRunner>) {
         self.shared.ordering.runner.get_or_init(|| runner);
     }
 
-    /// Returns the errands for each peer, in the configured order. Only the first caller gets any.
-    pub fn errands(&self) -> Vec<mpsc::Receiver<Errand>> {
-        let (senders, receivers) = (1..self.members().count).map(|_| mpsc::channel(MAX_ERRANDS)).unzip();
-        self.shared.ordering.errands.get_or_init(|| senders);
+    /// Returns the items for each peer, in the configured order. Only the first caller gets any.
+    pub fn bundle_items(&self) -> Vec<mpsc::Receiver<BundleItem>> {
+        let (senders, receivers) = (1..self.members().count).map(|_| mpsc::channel(MAX_QUEUED_ITEMS)).unzip();
+        self.shared.ordering.items.get_or_init(|| senders);
         receivers
     }
 
     /// Waits until there is a primary for a client's write.
     pub async fn open_ordered_write(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
-        /// Not each reason for a refusal changes the standing.
+        /// Not each reason for a refusal changes the routing.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-        let mut standing = self.shared.ordering.standing.subscribe();
+        let mut routing = self.shared.ordering.routing.subscribe();
         loop {
             let gate = self.shared.ordering.gate.read().await;
             self.check_takes_part()?;
@@ -117,7 +117,7 @@ impl NodeHandle {
                 Err(Route::OlderPeer(node)) => return Err(OrderRefusal::OlderPeer(node)),
                 Ok(_) | Err(_) => {}
             }
-            let _ = timeout(CHECK_INTERVAL, standing.changed()).await;
+            let _ = timeout(CHECK_INTERVAL, routing.changed()).await;
         }
     }
 
@@ -134,7 +134,7 @@ impl NodeHandle {
     fn check_takes_part(&self) -> Result<(), OrderRefusal> {
         self.check_writable()?;
         self.check_join()?;
-        if self.shared.disk_reserve.refuses_peers() && self.standing().route != Route::Here {
+        if self.shared.disk_reserve.refuses_peers() && self.routing().route != Route::Here {
             // The write could not come back from the primary.
             self.has_room().map_err(SubmitError::from)?;
         }
@@ -151,7 +151,7 @@ impl NodeHandle {
         if choice.is_stale(self.mono_time()) {
             return Err(Route::Wait);
         }
-        let route = choice.standing().route;
+        let route = choice.routing().route;
         let primary = if let Route::Peer(link) = route { Some(link) } else { None };
         Ok(OrderedWrite { node: self, ticket: choice.open_write().ok_or(route)?, primary, _gate: gate })
     }
@@ -163,8 +163,8 @@ impl NodeHandle {
             return;
         }
         self.shared.ordering.has_resigned.store(true, Ordering::Relaxed);
-        let deadline = Instant::now() + STOP_PATIENCE;
-        let _ = timeout(RESIGN_PATIENCE, self.until_replaced()).await;
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        let _ = timeout(RESIGN_TIMEOUT, self.until_replaced()).await;
         std::mem::forget(timeout_at(deadline, self.shared.ordering.gate.write()).await);
     }
 
@@ -176,7 +176,7 @@ impl NodeHandle {
         }
         let own: VersionVector = self.view().vector.entries_of(self.members().own).collect();
         let all_have = |view: &View| view.links.iter().all(|link| link.away_since.is_some() || view.has(link, &own));
-        self.until(RESIGN_PATIENCE, all_have).await;
+        self.until(RESIGN_TIMEOUT, all_have).await;
     }
 }
 
@@ -206,7 +206,7 @@ impl OrderedWrite<'_> {
         let queued = Arc::new(QueuedBatch::new(batch));
         let mut outcome = pin!(async {
             let (reply, outcome) = oneshot::channel();
-            self.send(link, ErrandKind::Batch(queued.clone(), reply)).await;
+            self.send(link, BundleItemKind::Batch(queued.clone(), reply)).await;
             outcome.await.unwrap_or(BatchOutcome::InDoubt)
         });
         tokio::select! {
@@ -223,25 +223,25 @@ impl OrderedWrite<'_> {
         }
     }
 
-    /// If nobody takes errands, this one is dropped, and so is its sender.
-    async fn send(&self, link: LinkId, kind: ErrandKind) {
-        if let Some(errands) = self.node.shared.ordering.errands.get() {
-            let _ = errands[link.0].send(Errand { ticket: self.ticket, kind }).await;
+    /// If nobody takes items, this one is dropped, and so is its sender.
+    async fn send(&self, link: LinkId, kind: BundleItemKind) {
+        if let Some(items) = self.node.shared.ordering.items.get() {
+            let _ = items[link.0].send(BundleItem { ticket: self.ticket, kind }).await;
         }
     }
 
     /// Returns whether the primary may reply.
     async fn until_witnessed(&self) -> bool {
-        let mut changes = self.node.shared.ordering.standing.subscribe();
+        let mut changes = self.node.shared.ordering.routing.subscribe();
         loop {
-            let standing = changes.borrow_and_update().clone();
-            match standing.without_witness(self.ticket) {
+            let routing = changes.borrow_and_update().clone();
+            match routing.without_witness(self.ticket) {
                 ReplyVerdict::Send => return true,
                 ReplyVerdict::GiveUp => return false,
                 ReplyVerdict::Wait => {}
             }
             let mut requests: FuturesUnordered<_> =
-                standing.witnesses.into_iter().map(|link| self.until_confirmed_by(link)).collect();
+                routing.witnesses.into_iter().map(|link| self.until_confirmed_by(link)).collect();
             tokio::select! {
                 biased;
                 Some(()) = requests.next() => return true,
@@ -253,7 +253,7 @@ impl OrderedWrite<'_> {
     async fn until_confirmed_by(&self, witness: LinkId) {
         loop {
             let (reply, confirmation) = oneshot::channel();
-            self.send(witness, ErrandKind::Witness(reply)).await;
+            self.send(witness, BundleItemKind::Witness(reply)).await;
             if confirmation.await.is_ok() {
                 return;
             }

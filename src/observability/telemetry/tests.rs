@@ -35,10 +35,10 @@ struct Shared {
 impl SpanExporter for Collector {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let closed = self.0.closed.lock().unwrap();
-        let patience = Duration::from_secs(20);
-        let (_closed, waited) = self.0.opened.wait_timeout_while(closed, patience, |closed| *closed).unwrap();
+        let max_wait = Duration::from_secs(20);
+        let (_closed, waited) = self.0.opened.wait_timeout_while(closed, max_wait, |closed| *closed).unwrap();
         if waited.timed_out() {
-            return Err(OTelSdkError::Timeout(patience));
+            return Err(OTelSdkError::Timeout(max_wait));
         }
         std::thread::sleep(self.0.pause);
         self.0.spans.lock().unwrap().extend(batch);

@@ -27,7 +27,7 @@ pub fn encode(counts: &BlockCounts) -> Vec<u8> {
 pub fn decode(bytes: &[u8], min_capacity: u64) -> Result<BlockCounts, FormatError> {
     let (kind, fences, numbers, mixed): BlockCountsDto = dto::open(WHAT, VERSION, bytes)?;
     let invalid = || FormatError::malformed(WHAT, "its type, fences and counts do not match");
-    let kind = collection_type(kind).ok().filter(|kind| kind.is_ordered()).ok_or_else(invalid)?;
+    let kind = collection_type(kind).ok().filter(|kind| kind.is_ranked()).ok_or_else(invalid)?;
     if !fences.is_sorted() || numbers.len() != fences.len() + 1 {
         return Err(invalid());
     }

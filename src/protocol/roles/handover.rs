@@ -77,7 +77,7 @@ pub enum ReplyVerdict {
 
 /// All that the ordered writes of a node depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct Routing {
     pub route: Route,
     /// `None` while the node follows no tenure.
     pub ticket: Option<WriteTicket>,
@@ -86,7 +86,7 @@ pub struct Standing {
     unwitnessed: ReplyVerdict,
 }
 
-impl Standing {
+impl Routing {
     /// Decides about a write that has run at a peer, which then had the ops of `primary`. A witness decides in the same way.
     pub fn at_follower(&self, ticket: WriteTicket, own: HeldOps, primary: &VersionVector) -> ReplyVerdict {
         if self.ticket != Some(ticket) {
@@ -115,7 +115,7 @@ enum PeerReach {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
-    standing: Standing,
+    routing: Routing,
     needs_majority: bool,
     refuses_ops: bool,
     rounds: u64,
@@ -150,19 +150,19 @@ impl RoleChoice {
         now.since(self.handover.updated) >= FROZEN_MS
     }
 
-    pub fn standing(&self) -> &Standing {
-        &self.handover.standing
+    pub fn routing(&self) -> &Routing {
+        &self.handover.routing
     }
 
     /// Opens a write, if its route leads to a node. [`close_write`](Self::close_write) must follow.
     pub fn open_write(&mut self) -> Option<WriteTicket> {
-        let Standing { route: Route::Here | Route::Peer(_), ticket, .. } = self.handover.standing else { return None };
+        let Routing { route: Route::Here | Route::Peer(_), ticket, .. } = self.handover.routing else { return None };
         self.handover.open_writes += 1;
         ticket
     }
 
     pub fn close_write(&mut self, ticket: WriteTicket) {
-        if self.handover.standing.ticket == Some(ticket) {
+        if self.handover.routing.ticket == Some(ticket) {
             self.handover.open_writes -= 1;
         }
     }
@@ -188,13 +188,13 @@ impl RoleChoice {
         } else if handover.may_leave(now, view) {
             handover.follow(chosen, view, held);
         }
-        handover.standing.witnesses.clear();
-        handover.standing.witnesses.extend(view.witnesses());
+        handover.routing.witnesses.clear();
+        handover.routing.witnesses.extend(view.witnesses());
         if view.own_tenure().is_some() {
             handover.has_begun = handover.has_begun || handover.may_begin(view, held);
-            handover.standing.unwitnessed = handover.unwitnessed(view);
+            handover.routing.unwitnessed = handover.unwitnessed(view);
         }
-        handover.standing.route = handover.route(view);
+        handover.routing.route = handover.route(view);
     }
 }
 
@@ -263,7 +263,7 @@ impl Handover {
             self.predecessor = Some(tenure.node);
         }
         self.rounds += 1;
-        self.standing.ticket = tenure.map(|tenure| WriteTicket { tenure, round: self.rounds });
+        self.routing.ticket = tenure.map(|tenure| WriteTicket { tenure, round: self.rounds });
         self.open_writes = 0;
         self.finishing_since = None;
         self.has_begun = false;
@@ -282,12 +282,12 @@ impl Handover {
                 Some(_) => self.is_settled() && view.is_apart(report),
             },
         };
-        view.peers.iter().all(is_ready) && self.are_enough(self.standing.witnesses.len())
+        view.peers.iter().all(is_ready) && self.are_enough(self.routing.witnesses.len())
     }
 
     /// Rule 2.
     fn unwitnessed(&self, view: &RoleView) -> ReplyVerdict {
-        if !self.standing.witnesses.is_empty() {
+        if !self.routing.witnesses.is_empty() {
             ReplyVerdict::Wait
         } else if view.possible_witnesses() == 0 {
             ReplyVerdict::Send
@@ -305,8 +305,8 @@ impl Handover {
     /// A linked peer that keeps another primary gets more time, because it may not have noticed the change yet.
     fn lacks_majority(&self, view: &RoleView) -> bool {
         let linked = view.peer_reports().filter(|peer| can_witness(peer) && view.is_linked(peer)).count();
-        let patience_ms = if self.are_enough(linked) { 2 * SETTLE_MS } else { SETTLE_MS };
-        self.updated.since(self.reach_changed) >= patience_ms && !self.are_enough(view.possible_witnesses())
+        let timeout_ms = if self.are_enough(linked) { 2 * SETTLE_MS } else { SETTLE_MS };
+        self.updated.since(self.reach_changed) >= timeout_ms && !self.are_enough(view.possible_witnesses())
     }
 
     fn route(&self, view: &RoleView) -> Route {

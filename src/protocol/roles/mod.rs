@@ -31,7 +31,7 @@ use std::time::Duration;
 use directory::Announcer;
 pub use directory::{Directory, ListedPeer, Primary};
 use handover::Handover;
-pub use handover::{HeldOps, ReplyVerdict, Route, Standing, WriteTicket};
+pub use handover::{HeldOps, ReplyVerdict, Route, Routing, WriteTicket};
 
 use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};

@@ -6,7 +6,7 @@ use causeway_protocol::types::CollectionType::List;
 use causeway_protocol::types::{Element, End, Span};
 
 use super::blocking::{self, take_first};
-use super::ordered::{self, RangeRemoval, Ranks, take_end};
+use super::ranked::{self, RangeRemoval, Ranks, take_end};
 use crate::call::Call;
 use crate::element_list::{Columns, ELEMENT_BYTES, Grouping};
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
@@ -37,7 +37,7 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     match if call.args.len() > 1 { Err(wrong_arity(call.name)) } else { call.pop_count() }? {
         None => Ok(call.keys.pop(&key, List, end)?.map(|element| element.value).into()),
         Some(_) if call.keys.collection(&key, List)?.is_none() => Ok(Reply::NullArray),
-        Some(count) => Ok(ordered::pop(call, &key, List, end, count)?.grouped(Grouping::Flat)),
+        Some(count) => Ok(ranked::pop(call, &key, List, end, count)?.grouped(Grouping::Flat)),
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn lset(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn lrange(call: &mut Call) -> Result<Reply> {
     let (key, ranks) = (call.key()?, Ranks::take(call)?);
-    Ok(ordered::ranked(call, &key, List, ranks.within(call.keys.len(&key, List)?), Columns::Values)?
+    Ok(ranked::range(call, &key, List, ranks.within(call.keys.len(&key, List)?), Columns::Values)?
         .grouped(Grouping::Flat))
 }
 

@@ -24,13 +24,13 @@ const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again i
 /// Waits a moment for the first primary after a start, if the command asks for that name. A program that starts with
 /// the nodes would end with an error.
 pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
-    const PATIENCE: Duration = Duration::from_secs(3);
+    const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
     let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
     if name.is_some_and(|name| name.kind == MasterKind::Primary) {
         let mut changes = server.node.watch_directory();
         let is_settled = |directory: &Directory| directory.own.is_none() || directory.primary.is_some();
         // After the time limit, the command says that there is none.
-        let _ = timeout(PATIENCE, changes.wait_for(is_settled)).await;
+        let _ = timeout(PRIMARY_TIMEOUT, changes.wait_for(is_settled)).await;
     }
 }
 

@@ -7,7 +7,7 @@ use causeway_protocol::types::CollectionType::SortedSet;
 use causeway_protocol::types::{End, Score, Span};
 
 use super::elements;
-use super::ordered::{self, RangeRemoval, Ranks};
+use super::ranked::{self, RangeRemoval, Ranks};
 use crate::call::Call;
 use crate::element_list::{Columns, ElementList, Grouping};
 use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
@@ -112,7 +112,7 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     let key = call.key()?;
     let count = if call.args.len() > 1 { Err(SYNTAX) } else { call.pop_count() }?;
     call.keys.collection(&key, SortedSet)?;
-    let popped = ordered::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
+    let popped = ranked::pop(call, &key, SortedSet, end, count.unwrap_or(1))?;
     Ok(if count.is_some() { popped.listed(call.session.resp) } else { popped.grouped(Grouping::Flat) })
 }
 
@@ -209,9 +209,9 @@ fn by_rank(call: &Call, key: &str, ranks: Ranks, from: End, columns: Columns) ->
     let length = call.keys.len(key, SortedSet)?;
     let ranks = ranks.within(length);
     if from == End::First {
-        return ordered::ranked(call, key, SortedSet, ranks, columns);
+        return ranked::range(call, key, SortedSet, ranks, columns);
     }
-    let mut members = ordered::ranked(call, key, SortedSet, length - ranks.end..length - ranks.start, columns)?;
+    let mut members = ranked::range(call, key, SortedSet, length - ranks.end..length - ranks.start, columns)?;
     members.reverse();
     Ok(members)
 }

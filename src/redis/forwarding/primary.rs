@@ -12,7 +12,7 @@ use super::blocking::awaited_keys;
 use super::message::{self, ScriptMention, script_of};
 use crate::batch::BatchResult;
 use crate::call::Unfinished;
-use crate::error::{CommandError, Need, Reach};
+use crate::error::{CommandError, ErrorScope, Need};
 use crate::executor::{Executor, OrderedTerms, Outcome};
 use crate::memory::ALLOWANCE_BYTES;
 use crate::pipeline::Step;
@@ -87,7 +87,7 @@ async fn run_steps(
         };
         match executor.execute_ordered(range, &total.session, OrderedTerms { reply_bytes, ..terms }).await {
             Outcome::Done(result) => total.append(result),
-            Outcome::Refused { error, .. } if error.reach == Reach::OutcomeUnknown => {
+            Outcome::Refused { error, .. } if error.scope == ErrorScope::OutcomeUnknown => {
                 return Err(BatchOutcome::InDoubt);
             }
             // This node is about to lose the role.

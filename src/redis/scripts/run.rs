@@ -12,7 +12,7 @@ use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
 use crate::call::Call;
 use crate::commands::{self, Flag};
-use crate::error::{CommandError, Need, Reach, Result, error, over_limit, refusal, within};
+use crate::error::{CommandError, ErrorScope, Need, Result, error, over_limit, refusal, within};
 use crate::framing::RawCommand;
 use crate::limits::RESULT_SETTING;
 use crate::reply::{Reply, Resp};
@@ -45,7 +45,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     call.turn.deadline.set(outer_deadline);
     call.turn.runs_script.set(false);
     let reason = match (refusal, stop, result) {
-        (Some(refusal), ..) if refusal.reach == Reach::Deadline => StopReason::Time,
+        (Some(refusal), ..) if refusal.scope == ErrorScope::Deadline => StopReason::Time,
         (Some(refusal), ..) => return Err(refusal),
         (_, Some(reason), _) => reason,
         (.., Err(error)) if matches!(limits::cause(&error), mlua::Error::MemoryError(_)) => StopReason::Memory,
@@ -121,7 +121,7 @@ impl ScriptRun<'_, '_, '_> {
         });
         match result {
             Ok(reply) => Ok((reply?, false)),
-            Err(error) if error.reach == Reach::Command => Ok((error_to_lua(lua, &error)?, true)),
+            Err(error) if error.scope == ErrorScope::Command => Ok((error_to_lua(lua, &error)?, true)),
             Err(refusal) => {
                 self.refusal.get_or_insert(refusal);
                 Err(limits::stop(StopReason::Refusal))

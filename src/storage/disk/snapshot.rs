@@ -107,7 +107,7 @@ impl DiskSnapshot {
         let Some(kind) = tally.groups().first().map(|group| group.kind) else { return Ok(None) };
         let has_values = |group: &RecordGroup| group.kind == kind && matches!(group.class, RecordClass::Live(_));
         // Lists and sorted sets are read in parts, and may have many deleted records between the others.
-        if count > SMALL_RECORDS || kind.is_ordered() || !tally.groups().iter().all(has_values) {
+        if count > SMALL_RECORDS || kind.is_ranked() || !tally.groups().iter().all(has_values) {
             return Ok(None);
         }
         let small = SmallCollection::read(self.element_records(key, &NameRange::of(kind)).take(count as usize))?;
@@ -289,7 +289,7 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
-        match if range.is_ordered() { Ok(None) } else { self.small_collection(key) } {
+        match if range.is_ranked() { Ok(None) } else { self.small_collection(key) } {
             Ok(Some(SmallCollection(all))) => {
                 let first = all.iter().position(|(name, _)| range.contains(name)).unwrap_or(0);
                 let end = all.iter().rposition(|(name, _)| range.contains(name)).map_or(0, |last| last + 1);

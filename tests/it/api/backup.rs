@@ -82,7 +82,7 @@ async fn third_concurrent_request_is_refused_until_a_client_leaves() {
 
 #[tokio::test]
 async fn stalled_backup_client_is_disconnected() {
-    let http = HttpOptions { backup_patience: Duration::from_millis(100), ..HttpOptions::default() };
+    let http = HttpOptions { backup_timeout: Duration::from_millis(100), ..HttpOptions::default() };
     let node = filled(Setup { http, ..Setup::default() }).await;
     let slow = [backup(&node).send().await.unwrap(), backup(&node).send().await.unwrap()];
     let room = async || (backup(&node).send().await.unwrap().status() == 200).then_some(());

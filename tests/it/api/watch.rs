@@ -318,7 +318,7 @@ const VALUES: usize = 8;
 #[tokio::test]
 #[ignore = "takes long"]
 async fn slow_watcher_is_closed_and_can_resume() {
-    let http = HttpOptions { watch_patience: Duration::from_millis(20), ..HttpOptions::default() };
+    let http = HttpOptions { watch_timeout: Duration::from_millis(20), ..HttpOptions::default() };
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
     // JSON escapes each byte of this value as six bytes.
     let value = "\u{1}".repeat(300 << 10);

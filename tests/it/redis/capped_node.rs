@@ -10,7 +10,7 @@ use crate::support::api::Api;
 use crate::support::{free_ports, setting, until};
 
 /// A large command may have to wait for many others.
-const PATIENCE: Duration = Duration::from_secs(300);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn docker(arguments: &str) -> String {
     let output = Command::new("docker").args(arguments.split(' ')).output().expect("this test needs Docker");
@@ -56,7 +56,7 @@ impl CappedNode {
 
     pub(super) fn client(&self) -> Client {
         let client = Client::connect(self.redis_port);
-        client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        client.stream.set_read_timeout(Some(REPLY_TIMEOUT)).unwrap();
         client
     }
 

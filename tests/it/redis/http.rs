@@ -1,7 +1,7 @@
 //! The same keys and the same memory through both protocols.
 
 mod collections;
-mod ordered;
+mod ranked;
 mod watch;
 
 use reqwest::Method;

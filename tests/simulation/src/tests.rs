@@ -84,7 +84,7 @@ fn seeds_of_data_types_that_failed_once_pass() {
         555, 936, 986, 1_323, 4_161, 4_687, 10_949, 11_184, 27_348, 37_991, 150_975, 166_013, 189_039, 300_502, 470_850,
     ] {
         let forms = if seed % 8 == 7 { Forms::OldAtFirst(Release::V0_2) } else { Forms::New };
-        let scenario = generate_with(seed, forms, Types::Unordered);
+        let scenario = generate_with(seed, forms, Types::Unranked);
         assert_eq!(data_types::play(&scenario, false).1.violations, [], "seed {seed}");
     }
 }
@@ -92,7 +92,7 @@ fn seeds_of_data_types_that_failed_once_pass() {
 /// The oracle once missed that a renewal of a string also renews the collection beside it.
 #[test]
 fn renewal_continues_the_life_of_a_hidden_collection() {
-    let scenario = generate_with(131_883, Forms::New, Types::Ordered);
+    let scenario = generate_with(131_883, Forms::New, Types::Ranked);
     assert_eq!(data_types::play(&scenario, false).1.violations, []);
 }
 
@@ -100,7 +100,7 @@ fn renewal_continues_the_life_of_a_hidden_collection() {
 /// - 439688: one node ended a clearing while another deleted the key again, with an element that only the second one had.
 #[test]
 fn seeds_with_clearings_that_failed_once_pass() {
-    for (seed, types) in [(5_968, Types::Unordered), (439_688, Types::Ordered)] {
+    for (seed, types) in [(5_968, Types::Unranked), (439_688, Types::Ranked)] {
         // These moves have no upgrade.
         let mut scenario = generate_with(seed, Forms::New, types);
         scenario.layout.forms = Forms::OldAtFirst(Release::V0_3);
@@ -112,7 +112,7 @@ fn seeds_with_clearings_that_failed_once_pass() {
 #[test]
 fn oracle_finds_the_faults_of_the_old_forms() {
     let violations = |seed| {
-        data_types::play(&generate_with(seed, Forms::OldInSecret(Release::V0_2), Types::Unordered), false).1.violations
+        data_types::play(&generate_with(seed, Forms::OldInSecret(Release::V0_2), Types::Unranked), false).1.violations
     };
     let broken: BTreeSet<_> = (0..1_000).flat_map(violations).map(|violation| violation.property).collect();
     for property in ["removed-stays-away", "nothing-lost", "one-end", "time-alone"] {

@@ -55,7 +55,7 @@ pub(super) fn op_with_elements() -> Op {
 }
 
 /// Scores, and every cause.
-pub(super) fn op_with_ordered_types() -> Op {
+pub(super) fn op_with_ranked_types() -> Op {
     let element = |kind, name: &[u8], value, cause| ElementEntry {
         name: Name::new(kind, name),
         value,

@@ -85,7 +85,7 @@ golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), ro
 golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
-golden!(op_with_ordered_types, "protocol4", new::op_with_ordered_types(), op::encode, op::decode);
+golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
 golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
 golden!(chunk_with_elements, "protocol4", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);

@@ -41,7 +41,7 @@ impl RoleTrio {
             node.decide(self.now, Fitness::Serving);
             node.hand_over(self.now, held);
         }
-        self.nodes.each_ref().map(|node| node.standing().route)
+        self.nodes.each_ref().map(|node| node.routing().route)
     }
 
     fn sentinel_primary(&self, id: usize) -> u32 {
@@ -60,7 +60,7 @@ fn any_rollout_has_one_primary_for_writes_and_one_for_sentinel() {
             trio.order((first + followers) % 3, false);
             let routes = trio.settle();
             let primary = routes.iter().position(|route| *route == Route::Here).unwrap();
-            assert_eq!(trio.nodes[primary].standing().witnesses.len(), followers, "{advertised:?}, {routes:?}");
+            assert_eq!(trio.nodes[primary].routing().witnesses.len(), followers, "{advertised:?}, {routes:?}");
             assert!(advertised.iter().all(|id| trio.sentinel_primary(*id) == trio.sentinel_primary(advertised[0])));
         }
     }
@@ -86,10 +86,10 @@ fn lagging_follower_is_no_witness() {
         trio.nodes[1].set_lagging(true);
         trio.settle();
         let ticket = trio.nodes[0].open_write().unwrap();
-        assert_eq!(trio.nodes[0].standing().witnesses, [LinkId(1)]);
-        assert_eq!(trio.nodes[0].standing().without_witness(ticket), ReplyVerdict::Wait);
+        assert_eq!(trio.nodes[0].routing().witnesses, [LinkId(1)]);
+        assert_eq!(trio.nodes[0].routing().without_witness(ticket), ReplyVerdict::Wait);
         trio.nodes[2].set_lagging(true);
         assert_eq!(trio.settle()[0], route);
-        assert_eq!(trio.nodes[0].standing().without_witness(ticket), verdict);
+        assert_eq!(trio.nodes[0].routing().without_witness(ticket), verdict);
     }
 }

@@ -164,7 +164,7 @@ impl NameRange {
     }
 
     /// Whether the range is a part of a list, a stream or a score index.
-    pub fn is_ordered(&self) -> bool {
+    pub fn is_ranked(&self) -> bool {
         self.is_by_score()
             || CollectionType::ALL.into_iter().any(|kind| kind.has_positions() && self.tag() == Some(tag(kind)))
     }
@@ -173,8 +173,7 @@ impl NameRange {
     pub(crate) fn is_from_an_end(&self) -> bool {
         let is_tag = |name: &Name| name.0.len() == 1;
         let bounds = (&self.start, &self.end);
-        self.is_ordered()
-            && matches!(bounds, (Bound::Included(from), Bound::Excluded(to)) if is_tag(from) && is_tag(to))
+        self.is_ranked() && matches!(bounds, (Bound::Included(from), Bound::Excluded(to)) if is_tag(from) && is_tag(to))
     }
 
     /// Returns the part of a whole range whose names begin with `start` or later, and before `end`. The second result is

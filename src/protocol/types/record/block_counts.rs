@@ -80,7 +80,7 @@ impl BlockCounts {
 
     /// Returns one block, whose count is unknown.
     pub fn new(kind: CollectionType, min_capacity: u64) -> Self {
-        debug_assert!(kind.is_ordered() && min_capacity >= 2);
+        debug_assert!(kind.is_ranked() && min_capacity >= 2);
         Self {
             kind,
             fences: Arc::default(),

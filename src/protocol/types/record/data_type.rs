@@ -32,7 +32,7 @@ impl CollectionType {
     }
 
     /// Whether the elements have an order that clients see, and so two ends.
-    pub fn is_ordered(self) -> bool {
+    pub fn is_ranked(self) -> bool {
         self == Self::SortedSet || self.has_positions()
     }
 

@@ -15,8 +15,8 @@ pub(super) const ELEMENT_BYTES: usize = 64;
 
 pub(super) struct CollectionDraft {
     pub(super) changes: ElementChanges,
-    /// For an ordered type, the written elements by their [ordered addresses](Element::ordered_address).
-    ordered: BTreeMap<Name, Element>,
+    /// For a ranked type, the written elements by their [ranked addresses](Element::ranked_address).
+    ranked: BTreeMap<Name, Element>,
     /// For each [`End`], the last element that was popped from it. No stored element before it is left unchanged, so many
     /// pops don't walk over the earlier ones.
     popped: [Option<Name>; 2],
@@ -40,10 +40,10 @@ fn bytes(change: &ElementChange) -> usize {
 
 fn count_change(counts: &mut BlockCounts, before: Option<Element>, after: Option<Element>) {
     if let Some(after) = after {
-        counts.add(&after.ordered_address());
+        counts.add(&after.ranked_address());
     }
     if let Some(before) = before {
-        counts.remove(&before.ordered_address());
+        counts.remove(&before.ranked_address());
     }
 }
 
@@ -53,7 +53,7 @@ impl CollectionDraft {
             ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0, max_value_bytes };
         Self {
             changes,
-            ordered: BTreeMap::new(),
+            ranked: BTreeMap::new(),
             popped: [None, None],
             runs: ChangedRuns::default(),
             counts: Cell::default(),
@@ -62,12 +62,12 @@ impl CollectionDraft {
 
     /// Iterates over the records in a range as the transaction sees them.
     pub(super) fn walk<'a>(&'a self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
-        if range.is_ordered() {
+        if range.is_ranked() {
             let key = key.to_owned();
             let read = move |part| self.walk_stored(&key, records, part);
             let stored =
                 self.runs.walk(range.clone(), read, |element| !self.changes.elements.contains_key(&element.address));
-            let written = range.select(&self.ordered).map(|(address, element)| (address.clone(), element));
+            let written = range.select(&self.ranked).map(|(address, element)| (address.clone(), element));
             return Box::new(join(stored, written, range.is_reverse).map(|joined| {
                 let (address, stored, written) = joined?;
                 Ok((address, written.cloned().or(stored.flatten())))
@@ -105,16 +105,16 @@ impl CollectionDraft {
             count_change(Arc::make_mut(&mut counts), before, element(&address, &change));
             self.counts.set(Some(counts));
         }
-        let is_ordered = self.changes.kind.is_ordered();
+        let is_ranked = self.changes.kind.is_ranked();
         if let Some(earlier) = self.changes.elements.get(&address) {
             self.changes.bytes -= bytes(earlier);
-            if is_ordered && let Some(replaced) = element(&address, earlier) {
-                self.ordered.remove(&replaced.ordered_address());
+            if is_ranked && let Some(replaced) = element(&address, earlier) {
+                self.ranked.remove(&replaced.ranked_address());
             }
         }
         self.changes.bytes += bytes(&change);
-        if is_ordered && let Some(written) = element(&address, &change) {
-            self.ordered.insert(written.ordered_address(), written);
+        if is_ranked && let Some(written) = element(&address, &change) {
+            self.ranked.insert(written.ranked_address(), written);
         }
         self.changes.elements.insert(address, change.into());
     }
@@ -140,15 +140,15 @@ impl CollectionDraft {
     /// Returns the element at an end of a list, if the transaction has pushed it there. No stored element lies beyond it.
     pub(super) fn pushed_at(&self, end: End) -> Option<&Element> {
         let (address, element) = match end {
-            End::First => self.ordered.first_key_value(),
-            End::Last => self.ordered.last_key_value(),
+            End::First => self.ranked.first_key_value(),
+            End::Last => self.ranked.last_key_value(),
         }?;
         (self.changes.elements.get(address)?.cause == Some(Cause::Push(end))).then_some(element)
     }
 
     /// Whether the transaction has written a value to a part of a list.
     pub(super) fn has_written(&self, range: &NameRange, value: &[u8]) -> bool {
-        range.select(&self.ordered).any(|(_, element)| *element.value == *value)
+        range.select(&self.ranked).any(|(_, element)| *element.value == *value)
     }
 
     /// Removes all elements of a list but the `count` that have the addresses `kept`.
@@ -165,7 +165,7 @@ impl CollectionDraft {
             .elements
             .iter()
             .filter(|(address, change)| spared.contains(address) && change.stored.has_value());
-        let unchanged = count - self.ordered.len() as u64;
+        let unchanged = count - self.ranked.len() as u64;
         let count = unchanged + changed.count() as u64;
         self.changes.trim = Some(ListTrim { spared, count });
     }
@@ -174,7 +174,7 @@ impl CollectionDraft {
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
         // The caller removes stored elements, too.
         self.counts.take();
-        let removed: Vec<_> = self.ordered.keys().filter(|address| is_removed(address)).cloned().collect();
+        let removed: Vec<_> = self.ranked.keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
             let earlier = self.changes.elements[&address].clone();
             self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..*earlier });
@@ -192,7 +192,7 @@ impl CollectionDraft {
         if element.address.short().is_none() {
             return;
         }
-        let address = element.ordered_address();
+        let address = element.ranked_address();
         let popped = &mut self.popped[end as usize];
         // The element may be one that this transaction has put before those that it had popped.
         let is_further = match (&*popped, end) {

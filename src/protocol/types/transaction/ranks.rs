@@ -54,7 +54,7 @@ impl Keyspace<'_> {
             let first = counts.ranks(block).start;
             let found =
                 self.search_block(key, counts, block, &[End::First, End::Last], |from, rank, element| {
-                    match (from, is_below(&element.ordered_address(), bound)) {
+                    match (from, is_below(&element.ranked_address(), bound)) {
                         (End::First, false) => Some(rank),
                         (End::Last, true) => Some(rank + 1),
                         _ => None,
@@ -93,7 +93,7 @@ impl Keyspace<'_> {
                 let Some(element) = walk.next().transpose()? else { return Ok(None) };
                 let before = if *from == End::First { distance } else { count - 1 - distance };
                 if distance > 0 && distance % cut_distance == 0 && counts.blocks().len() < MAX_BLOCKS {
-                    cuts.push(BlockCut { before, fence: element.ordered_address() });
+                    cuts.push(BlockCut { before, fence: element.ranked_address() });
                 }
                 let Some(found) = check(*from, ranks.start + before, element) else { continue };
                 if !cuts.is_empty() {

@@ -297,7 +297,7 @@ impl Keyspace<'_> {
             unsorted = Some(element.clone());
         }
         // Many callers need only the first element.
-        let range = whole.after(element.ordered_address());
+        let range = whole.after(element.ranked_address());
         let key = key.to_owned();
         let rest = iter::once_with(move || {
             self.in_order(&key, kind, &range, unsorted).unwrap_or_else(|error| Box::new(iter::once(Err(error))))
@@ -330,7 +330,7 @@ impl Keyspace<'_> {
                 }
             }
         }
-        let rest = NameRange { start: Bound::Included(element.ordered_address()), ..NameRange::in_order(kind) };
+        let rest = NameRange { start: Bound::Included(element.ranked_address()), ..NameRange::in_order(kind) };
         Ok(Some(self.ranks_in(key, kind, &rest)?.start))
     }
 

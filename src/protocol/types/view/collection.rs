@@ -49,7 +49,7 @@ impl Element {
     }
 
     /// Returns the element's address in the [order that clients see](NameRange::in_order).
-    pub fn ordered_address(&self) -> Name {
+    pub fn ranked_address(&self) -> Name {
         match self.address.kind() {
             CollectionType::SortedSet => self.address.by_score(self.score()),
             _ => self.address.clone(),

@@ -87,7 +87,7 @@ impl KeyEvent {
         if removal.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
     }
 
-    /// Returns the event for an element of an ordered type, or for a removed element of any type.
+    /// Returns the event for an element of a ranked type, or for a removed element of any type.
     fn of_element(element: &ElementEntry) -> Option<Self> {
         let kind = element.name.kind();
         let [written, removed] = Self::of_elements(kind);
@@ -219,7 +219,7 @@ impl KeyTransition<'_> {
     fn differences(&self, is_shown: bool, before: Option<&ShownKey>, after: &ShownKey) -> Vec<KeyEvent> {
         if let Some(new) = after.collection() {
             let old = before.and_then(ShownKey::collection).filter(|old| old.kind == new.kind);
-            return match new.kind.is_ordered() && is_shown {
+            return match new.kind.is_ranked() && is_shown {
                 true if old.is_some() && self.keeps_scores && self.entry.removals.is_empty() => Vec::new(),
                 true => self.events_by_element(old.is_some(), new.kind),
                 false => self.element_events(is_shown, old, new),

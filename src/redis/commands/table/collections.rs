@@ -14,7 +14,7 @@ use crate::commands::key_positions::KeyPositions::{
 use crate::commands::sets::SetOperation::{Difference, Intersection, Union};
 use crate::commands::sorted_sets::RangeBy;
 use crate::commands::{
-    CommandSpec, combinations, command, elements, hashes, lists, ordered, random, sets, sorted_sets, streams,
+    CommandSpec, combinations, command, elements, hashes, lists, random, ranked, sets, sorted_sets, streams,
 };
 
 #[rustfmt::skip]
@@ -90,13 +90,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key [count]", "Takes the members with the lowest scores"),
     command(SortedSets, "zpopmax", -2, Update, OneKey, |call| sorted_sets::pop(call, Last))
         .help("key [count]", "Takes the members with the highest scores"),
-    command(SortedSets, "zmpop", -4, Update, Counted(0), |call| ordered::pop_many(call, SortedSet, false))
+    command(SortedSets, "zmpop", -4, Update, Counted(0), |call| ranked::pop_many(call, SortedSet, false))
         .help("numkeys key [key ...] MIN|MAX [COUNT count]", "Takes members from the first key that has some"),
-    command(SortedSets, "bzpopmin", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, SortedSet, First))
+    command(SortedSets, "bzpopmin", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, SortedSet, First))
         .help("key [key ...] timeout", "Takes the lowest member, or waits for one"),
-    command(SortedSets, "bzpopmax", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, SortedSet, Last))
+    command(SortedSets, "bzpopmax", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, SortedSet, Last))
         .help("key [key ...] timeout", "Takes the highest member, or waits for one"),
-    command(SortedSets, "bzmpop", -5, Update, Counted(1), |call| ordered::pop_many(call, SortedSet, true))
+    command(SortedSets, "bzmpop", -5, Update, Counted(1), |call| ranked::pop_many(call, SortedSet, true))
         .help("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Like ZMPOP, but waits for a member"),
     command(SortedSets, "zcard", 2, Read, OneKey, |call| elements::count(call, SortedSet))
         .help("key", "Counts the members"),
@@ -168,17 +168,17 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key [count]", "Takes the first elements"),
     command(Lists, "rpop", -2, Update, OneKey, |call| lists::pop(call, Last))
         .help("key [count]", "Takes the last elements"),
-    command(Lists, "lmpop", -4, Update, Counted(0), |call| ordered::pop_many(call, List, false))
+    command(Lists, "lmpop", -4, Update, Counted(0), |call| ranked::pop_many(call, List, false))
         .help("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Takes elements from the first key that has some"),
     command(Lists, "lmove", 5, Update, TwoKeys, |call| lists::move_one(call, None, false))
         .help("key newkey LEFT|RIGHT LEFT|RIGHT", "Moves an element to another list"),
     command(Lists, "rpoplpush", 3, Update, TwoKeys, |call| lists::move_one(call, Some([Last, First]), false))
         .help("key newkey", "Like LMOVE with RIGHT and LEFT"),
-    command(Lists, "blpop", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, List, First))
+    command(Lists, "blpop", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, List, First))
         .help("key [key ...] timeout", "Takes the first element, or waits for one"),
-    command(Lists, "brpop", -3, Update, AllButLast, |call| ordered::pop_or_wait(call, List, Last))
+    command(Lists, "brpop", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, List, Last))
         .help("key [key ...] timeout", "Takes the last element, or waits for one"),
-    command(Lists, "blmpop", -5, Update, Counted(1), |call| ordered::pop_many(call, List, true))
+    command(Lists, "blmpop", -5, Update, Counted(1), |call| ranked::pop_many(call, List, true))
         .help("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Like LMPOP, but waits for an element"),
     command(Lists, "blmove", 6, Update, TwoKeys, |call| lists::move_one(call, None, true))
         .help("key newkey LEFT|RIGHT LEFT|RIGHT timeout", "Like LMOVE, but waits for an element"),

@@ -83,7 +83,7 @@ impl Engine {
         let large = MIN_BLOCKS * self.counts.min_capacity;
         let mut changed = BTreeMap::<_, OrderChanges>::new();
         for (key, siblings) in states.iter().filter(|(_, siblings)| siblings.tally.records() >= large) {
-            for kind in CollectionType::ALL.into_iter().filter(|kind| kind.is_ordered()) {
+            for kind in CollectionType::ALL.into_iter().filter(|kind| kind.is_ranked()) {
                 let groups = siblings.tally.groups().iter();
                 let live = groups.filter(|group| group.kind == kind && group.class.since().is_some());
                 if live.map(|group| group.count).sum::<u64>() >= large {

@@ -56,8 +56,8 @@ mod event;
 mod explain;
 mod list_order;
 mod meaning;
-mod ordered;
 mod pops;
+mod ranked;
 mod reading;
 mod redis;
 mod request;
@@ -77,7 +77,7 @@ pub use reading::{
 };
 use redis::RedisKey;
 pub use request::{
-    ClockBounds, Execution, KeyRequest, OpIdentity, OpMask, OrderedCommand, RankRange, RedisCommand, RedisReply,
+    ClockBounds, Execution, KeyRequest, OpIdentity, OpMask, RankRange, RankedCommand, RedisCommand, RedisReply,
     Release, Side,
 };
 

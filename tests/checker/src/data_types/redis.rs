@@ -62,7 +62,7 @@ impl RedisKey {
                 self.copy(source);
                 RedisReply::Flag(true)
             }
-            RedisCommand::Ordered(kind, command) => self.execute_ordered(kind, command)?,
+            RedisCommand::Ranked(kind, command) => self.execute_ranked(kind, command)?,
         })
     }
 

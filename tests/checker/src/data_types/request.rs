@@ -34,12 +34,12 @@ pub enum RedisCommand {
     Read,
     /// The key is the destination of `COPY` or `RENAME`. The oracle of the source judges the value, as the reply to a read.
     CopyOf(ValueReading),
-    Ordered(ValueKind, OrderedCommand),
+    Ranked(ValueKind, RankedCommand),
 }
 
 /// A command that depends on the order of a list or a sorted set. A rank counts modulo the length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OrderedCommand {
+pub enum RankedCommand {
     /// `LPUSH` or `RPUSH` of a new name.
     Push(Side, usize),
     /// `LINSERT` of a new name.
@@ -88,7 +88,7 @@ pub enum RedisReply {
     Flag(bool),
     Value(Option<Scalar>),
     Whole(Option<ValueReading>),
-    /// The elements that an ordered command read, removed, or took as its pivot.
+    /// The elements that a ranked command read, removed, or took as its pivot.
     Elements(Vec<NamedValue>),
     Rank(Option<usize>),
     WrongType,

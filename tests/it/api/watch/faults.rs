@@ -100,11 +100,11 @@ fn prefix(random: &mut Random) -> String {
 /// A client that watches a prefix and resumes after each lost connection.
 struct Watch {
     prefix: Arc<str>,
-    task: JoinHandle<Seen>,
+    task: JoinHandle<WatchLog>,
 }
 
 /// Everything that a watch received, over all its connections.
-struct Seen {
+struct WatchLog {
     prefix: Arc<str>,
     /// The cursor at which the watch began.
     began: String,
@@ -122,11 +122,11 @@ impl Watch {
         let Ok(mut events) = Events::open(request).await.unwrap() else { panic!("the watch is refused") };
         let began = events.next().await.unwrap().expect("a start").cursor().to_owned();
         let (changes, closed) = Default::default();
-        let seen = Seen { prefix: prefix.clone(), began, changes, resumed: 0, closed };
+        let seen = WatchLog { prefix: prefix.clone(), began, changes, resumed: 0, closed };
         Self { prefix, task: tokio::spawn(seen.all(api.clone(), events, by_header)) }
     }
 
-    async fn end(self) -> Seen {
+    async fn end(self) -> WatchLog {
         timeout(PATIENCE, self.task).await.unwrap_or_else(|_| panic!("'{}' never sees the end", self.prefix)).unwrap()
     }
 }
@@ -141,7 +141,7 @@ fn request(api: &Api, prefix: &str, by_header: bool, after: Option<&str>) -> req
     request.timeout(Duration::from_secs(600))
 }
 
-impl Seen {
+impl WatchLog {
     /// Reads events until the last write of the test.
     async fn all(mut self, api: Api, mut events: Events, by_header: bool) -> Self {
         let mut cursor = self.began.clone();
@@ -328,7 +328,7 @@ impl Log {
     }
 
     /// Checks that a watch received exactly the log's changes of its prefix after its start.
-    fn check_watch(&self, seen: &Seen) {
+    fn check_watch(&self, seen: &WatchLog) {
         let began: u64 = seen.began.split('-').next().unwrap().parse().unwrap();
         let of_prefix = self.ops[began as usize..].iter().filter_map(|(position, op)| {
             let entries: Vec<Value> = op

@@ -31,7 +31,7 @@ fn has_old_form(command: &KeyCommand) -> bool {
         RedisCommand::Put(kind, ..) | RedisCommand::Remove(kind, _) | RedisCommand::Raise(kind, ..) => {
             kind == ValueKind::Hash
         }
-        RedisCommand::Ordered(..) => false,
+        RedisCommand::Ranked(..) => false,
         _ => true,
     }
 }

@@ -20,7 +20,7 @@ const VALID: &str = "clients write only small and valid HyperLogLogs";
 
 /// Its requests only say when a node gets commands.
 pub fn generate(seed: u64) -> TypesScenario {
-    let mut scenario = generate_with(seed, Forms::New, Types::Unordered);
+    let mut scenario = generate_with(seed, Forms::New, Types::Unranked);
     scenario.layout.keys = 0;
     scenario
 }

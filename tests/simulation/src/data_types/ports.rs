@@ -11,7 +11,7 @@ use causeway_protocol::types::{
     NameRange, Score, ShownValue, Ttl, whole_number,
 };
 
-use super::ordered;
+use super::ranked;
 
 pub(super) const LIMITS: KeyspaceLimits =
     KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 10, op_keys: 100, op_bytes: 1 << 20 };
@@ -200,7 +200,7 @@ fn try_execute(keys: &mut Keyspace<'_>, key: &str, command: RedisCommand) -> Res
         RedisCommand::Get(kind, name) => RedisReply::Value(element(keys, key, collection_type(kind), name)?),
         RedisCommand::Read => RedisReply::Whole(read_whole(keys, key)?),
         RedisCommand::CopyOf(_) => unreachable!("a copy is a command on two keys"),
-        RedisCommand::Ordered(kind, command) => ordered::execute(keys, key, collection_type(kind), command)?,
+        RedisCommand::Ranked(kind, command) => ranked::execute(keys, key, collection_type(kind), command)?,
     })
 }
 

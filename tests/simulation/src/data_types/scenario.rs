@@ -2,12 +2,12 @@
 
 mod bulk;
 mod moves;
-mod ordered;
+mod ranked;
 
 use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
 use fastrand::Rng;
 pub use moves::{KeyCall, KeyCommand, Move};
-use ordered::OrderedClients;
+use ranked::RankedClients;
 
 use crate::schedule::pick;
 
@@ -75,9 +75,9 @@ impl Forms {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Types {
     /// Strings, counters, hashes and sets.
-    Unordered,
+    Unranked,
     /// Sorted sets and lists, and on some keys all types.
-    Ordered,
+    Ranked,
     /// Collections that clients fill, trim and remove as a whole, also several in one op.
     Bulk,
     /// Like `Bulk`, but with all types, which clients also copy and rename.
@@ -121,11 +121,11 @@ struct ScenarioGenerator {
     values: u32,
     /// Whether commits take so long that several ops are staged meanwhile.
     has_slow_disks: bool,
-    ordered: OrderedClients,
+    ranked: RankedClients,
 }
 
 pub fn generate(seed: u64) -> TypesScenario {
-    let all = [Types::Unordered, Types::Ordered, Types::Unordered, Types::Ordered, Types::Bulk, Types::Copied];
+    let all = [Types::Unranked, Types::Ranked, Types::Unranked, Types::Ranked, Types::Bulk, Types::Copied];
     let types = all[(seed / 8) as usize % all.len()];
     generate_moves(seed, Forms::of(seed), types, true)
 }
@@ -182,7 +182,7 @@ impl ScenarioGenerator {
         let keys = *pick(
             &mut rng,
             match types {
-                Types::Unordered | Types::Ordered => &[1, 1, 1, 2],
+                Types::Unranked | Types::Ranked => &[1, 1, 1, 2],
                 Types::Bulk => &[1, 1, 2, 3],
                 Types::Copied => &[2, 2, 2, 3],
             },
@@ -190,10 +190,10 @@ impl ScenarioGenerator {
         let limit_choice = rng.usize(0..SIZE_LIMITS.len());
         let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms };
         let usages: &[_] = match types {
-            Types::Unordered => {
+            Types::Unranked => {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]
             }
-            Types::Ordered => &[SortedSet, SortedSet, List, List, All],
+            Types::Ranked => &[SortedSet, SortedSet, List, List, All],
             Types::Bulk => &[HashOfCounters, HashOfCounters, Set, SortedSet, List, List, List, List, All],
             // All keys have one usage, so that commands fit the copies.
             Types::Copied => &[*pick(&mut rng, &[Counter, HashOfCounters, Set, SortedSet, List, List, All])],
@@ -212,8 +212,8 @@ impl ScenarioGenerator {
             requests: rng.u8(40..70),
             increments: 0,
             values: 0,
-            has_slow_disks: types != Types::Unordered && rng.u8(0..3) == 0,
-            ordered: OrderedClients::new(layout.keys),
+            has_slow_disks: types != Types::Unranked && rng.u8(0..3) == 0,
+            ranked: RankedClients::new(layout.keys),
             types,
             layout,
             rng,

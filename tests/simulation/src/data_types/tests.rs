@@ -1,8 +1,8 @@
 //! A batch of generated scenarios, and some in which release 0.3.0 loses or repeats writes, although all nodes and clocks are healthy.
 
-use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Ordered, Put, Raise, Read, Remove};
+use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Put, Raise, Ranked, Read, Remove};
 use causeway_checker::data_types::ValueKind::{Hash, List, Set};
-use causeway_checker::data_types::{OrderedCommand, Release, Scalar, Side};
+use causeway_checker::data_types::{RankedCommand, Release, Scalar, Side};
 
 use super::play;
 use super::scenario::Move::DeliverEverywhere;
@@ -22,7 +22,7 @@ fn on_one_key(node: usize, commands: &[RedisCommand]) -> Move {
 }
 
 fn push(name: usize) -> RedisCommand {
-    Ordered(List, OrderedCommand::Push(Side::Last, name))
+    Ranked(List, RankedCommand::Push(Side::Last, name))
 }
 
 fn add_member(name: usize) -> RedisCommand {
@@ -103,7 +103,7 @@ fn last_pop_after_a_large_delete_keeps_a_concurrent_push() {
         on_one_key(B, &[push(3)]),
         DeliverEverywhere,
         on_one_key(B, &[push(4)]),
-        on_one_key(A, &[Ordered(List, OrderedCommand::Pop(Side::First))]),
+        on_one_key(A, &[Ranked(List, RankedCommand::Pop(Side::First))]),
     ];
     assert_only_clearings_break("nothing-lost", &moves);
 }
@@ -114,7 +114,7 @@ fn copied_element_does_not_hide_another_of_the_same_op() {
     let moves = [
         transaction(A, &[(0, push(0)), (1, push(1))]),
         DeliverEverywhere,
-        transaction(B, &[(1, Ordered(List, OrderedCommand::Replace(0, Scalar::Text(1))))]),
+        transaction(B, &[(1, Ranked(List, RankedCommand::Replace(0, Scalar::Text(1))))]),
         Move::Request { node: A, call: KeyCall::Commands(vec![(0, KeyCommand::Copy { to: 1 })]), commits: true },
     ];
     assert_eq!(broken_property(Forms::New, &moves), None);

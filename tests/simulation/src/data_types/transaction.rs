@@ -1,6 +1,6 @@
 //! The commands of one op. An oracle knows one key, so a command on two keys is noted as what it does to each.
 
-use causeway_checker::data_types::{KeyRequest, OrderedCommand, RedisCommand, RedisReply, Side, ValueKind};
+use causeway_checker::data_types::{KeyRequest, RankedCommand, RedisCommand, RedisReply, Side, ValueKind};
 use causeway_protocol::replica::Replaces;
 use causeway_protocol::types::{CollectionType, Key, Keyspace};
 
@@ -65,8 +65,8 @@ impl<'a> RecordedTransaction<'a> {
         if available == 0 || (available == 1 && from == to) {
             return false;
         }
-        self.on_one_key(from, RedisCommand::Ordered(ValueKind::List, OrderedCommand::Pop(popped)));
-        self.on_one_key(to, RedisCommand::Ordered(ValueKind::List, OrderedCommand::Push(pushed, name)));
+        self.on_one_key(from, RedisCommand::Ranked(ValueKind::List, RankedCommand::Pop(popped)));
+        self.on_one_key(to, RedisCommand::Ranked(ValueKind::List, RankedCommand::Push(pushed, name)));
         true
     }
 

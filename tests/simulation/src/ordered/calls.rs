@@ -11,9 +11,9 @@ use super::{OrderedCluster, SiteEvent};
 
 /// As in the node's `replication`.
 const ROLE_PAUSE_MS: Millis = 250;
-const ROLE_PATIENCE_MS: Millis = 1_000;
-const PUSH_PATIENCE_MS: Millis = 2_000;
-const BUNDLE_PATIENCE_MS: Millis = 30_000;
+const ROLE_TIMEOUT_MS: Millis = 1_000;
+const PUSH_TIMEOUT_MS: Millis = 2_000;
+const BUNDLE_TIMEOUT_MS: Millis = 30_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallPurpose {
@@ -57,14 +57,14 @@ pub(super) enum CallAnswer {
 impl OrderedCluster {
     /// Makes a call after a pause, and returns its id.
     pub(super) fn call(&mut self, from: usize, link: LinkId, pause: Millis, request: CallRequest) -> u64 {
-        let (purpose, patience) = match request {
-            CallRequest::Role => (CallPurpose::Role, ROLE_PATIENCE_MS),
-            CallRequest::Push(_) => (CallPurpose::Push, PUSH_PATIENCE_MS),
-            CallRequest::Bundle { .. } => (CallPurpose::Bundle, BUNDLE_PATIENCE_MS),
+        let (purpose, max_wait) = match request {
+            CallRequest::Role => (CallPurpose::Role, ROLE_TIMEOUT_MS),
+            CallRequest::Push(_) => (CallPurpose::Push, PUSH_TIMEOUT_MS),
+            CallRequest::Bundle { .. } => (CallPurpose::Bundle, BUNDLE_TIMEOUT_MS),
         };
         self.calls += 1;
         let to = link.0 + usize::from(link.0 >= from);
-        let deadline = self.now + pause + patience;
+        let deadline = self.now + pause + max_wait;
         let call = PeerCall { id: self.calls, from, boot: self.process(from).boot, to, link, purpose, deadline };
         // Some ops are much slower than the answers that name them.
         let queued = if purpose == CallPurpose::Push && self.rng.u8(..6) == 0 { self.rng.u64(..100) } else { 0 };

@@ -10,8 +10,8 @@ use super::site::{Resignation, SimulatedSite, SiteProcess};
 use super::{OrderedCluster, RUNNING, SiteEvent};
 
 /// How long a node that stops takes at most to pass its role on, and in all, with its clients' last writes.
-const RESIGN_PATIENCE_MS: Millis = 3_000;
-const STOP_PATIENCE_MS: Millis = 4_000;
+const RESIGN_TIMEOUT_MS: Millis = 3_000;
+const STOP_TIMEOUT_MS: Millis = 4_000;
 
 impl OrderedCluster {
     pub(super) fn start(&mut self, node: usize) {
@@ -50,7 +50,7 @@ impl OrderedCluster {
                 self.sites[node] = SimulatedSite::default();
             }
             DisruptionKind::Stop => {
-                let deadline = self.now + RESIGN_PATIENCE_MS;
+                let deadline = self.now + RESIGN_TIMEOUT_MS;
                 self.process(node).resignation = Some(Resignation { fault, is_replaced: false, deadline });
                 self.decide(node);
                 self.advance(node);
@@ -91,7 +91,7 @@ impl OrderedCluster {
         if !stop.is_replaced && (self.is_due(node, stop.deadline) || self.is_replaced(node)) {
             stop = Resignation {
                 is_replaced: true,
-                deadline: stop.deadline - RESIGN_PATIENCE_MS + STOP_PATIENCE_MS,
+                deadline: stop.deadline - RESIGN_TIMEOUT_MS + STOP_TIMEOUT_MS,
                 ..stop
             };
             self.process(node).resignation = Some(stop);

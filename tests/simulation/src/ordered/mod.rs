@@ -219,9 +219,9 @@ impl OrderedCluster {
     fn decide(&mut self, node: usize) {
         let process = self.sites[node].process.as_mut().expect(RUNNING);
         let outline = |SiteProcess { choice, .. }: &SiteProcess| {
-            let (report, standing) = (choice.report(), choice.standing());
+            let (report, routing) = (choice.report(), choice.routing());
             let reached = report.reached.as_ref().map(Vec::len);
-            (report.primary, report.is_serving, reached, standing.route, standing.ticket, standing.witnesses.len())
+            (report.primary, report.is_serving, reached, routing.route, routing.ticket, routing.witnesses.len())
         };
         let before = outline(process);
         process.decide(self.now);
@@ -232,7 +232,7 @@ impl OrderedCluster {
 
     /// Returns the nodes that would run a write.
     fn primaries(&self) -> impl Iterator<Item = usize> {
-        let is_primary = |process: &SiteProcess| process.choice.standing().route == Route::Here;
+        let is_primary = |process: &SiteProcess| process.choice.routing().route == Route::Here;
         (0..self.sites.len()).filter(move |node| self.sites[*node].process.as_ref().is_some_and(is_primary))
     }
 

@@ -10,7 +10,7 @@ use causeway_protocol::roles::{ReplyVerdict, Route, WriteTicket};
 use super::calls::{CallAnswer, CallRequest, PeerCall};
 use super::{OrderedCluster, commands};
 
-const VECTOR_PATIENCE_MS: Millis = 1_000;
+const VECTOR_TIMEOUT_MS: Millis = 1_000;
 const RETRY_PAUSE_MS: Millis = 20;
 /// How often a node decides while a write waits for a route.
 const DECIDE_MS: Millis = 100;
@@ -115,12 +115,12 @@ impl OrderedCluster {
             *phase = ClientPhase::AwaitsWitness(Vec::new());
         }
         let process = self.process(node);
-        let standing = process.choice.standing();
+        let routing = process.choice.routing();
         let verdict = match phase {
-            ClientPhase::Forwarded { .. } if standing.ticket != Some(*ticket) => ReplyVerdict::GiveUp,
+            ClientPhase::Forwarded { .. } if routing.ticket != Some(*ticket) => ReplyVerdict::GiveUp,
             ClientPhase::Forwarded { .. } | ClientPhase::Runs(_) => ReplyVerdict::Wait,
-            ClientPhase::AwaitsOps(vector) => standing.at_follower(*ticket, process.held(), vector),
-            ClientPhase::AwaitsWitness(_) => standing.without_witness(*ticket),
+            ClientPhase::AwaitsOps(vector) => routing.at_follower(*ticket, process.held(), vector),
+            ClientPhase::AwaitsWitness(_) => routing.without_witness(*ticket),
         };
         match (verdict, phase) {
             (ReplyVerdict::GiveUp, _) => Some(WriteEnding::InDoubt),
@@ -128,7 +128,7 @@ impl OrderedCluster {
             (ReplyVerdict::Send, _) => Some(self.reply(node, "reply without a witness")),
             (ReplyVerdict::Wait, ClientPhase::AwaitsWitness(calls)) => {
                 let is_new = |link: &LinkId| calls.iter().all(|(asked, _)| asked != link);
-                let links = Vec::from_iter(standing.witnesses.iter().copied().filter(is_new));
+                let links = Vec::from_iter(routing.witnesses.iter().copied().filter(is_new));
                 if self.is_due(node, task.not_before) {
                     calls.extend(links.into_iter().map(|link| (link, self.send_bundle(node, link, *ticket, None))));
                 }
@@ -148,12 +148,12 @@ impl OrderedCluster {
             return Some(WriteEnding::TurnedAway);
         }
         if process.is_stale(now)
-            || (process.choice.standing().route == Route::Wait && now >= process.decided + DECIDE_MS)
+            || (process.choice.routing().route == Route::Wait && now >= process.decided + DECIDE_MS)
         {
             self.decide(node);
         }
         let process = self.process(node);
-        let route = process.choice.standing().route;
+        let route = process.choice.routing().route;
         let Some(ticket) = process.choice.open_write() else {
             let next = now.max(process.decided + DECIDE_MS);
             self.wake(node, next);
@@ -209,9 +209,9 @@ impl OrderedCluster {
         vector: VersionVector,
         write: Option<usize>,
     ) {
-        let declines_at = self.now + VECTOR_PATIENCE_MS;
+        let declines_at = self.now + VECTOR_TIMEOUT_MS;
         let process = self.process(call.to);
-        match process.choice.standing().ticket.filter(|ticket| ticket.tenure == tenure) {
+        match process.choice.routing().ticket.filter(|ticket| ticket.tenure == tenure) {
             Some(ticket) => process.bundles.push(BundleTask { call, ticket, vector, write, declines_at, run: None }),
             None => self.answer(call, CallAnswer::Declined),
         }
@@ -228,13 +228,13 @@ impl OrderedCluster {
         }
         let now = self.now;
         let process = self.process(node);
-        let standing = process.choice.standing();
-        match (standing.at_follower(task.ticket, process.held(), &task.vector), task.write, standing.route) {
+        let routing = process.choice.routing();
+        match (routing.at_follower(task.ticket, process.held(), &task.vector), task.write, routing.route) {
             (ReplyVerdict::Wait, ..) => self.is_due(node, task.declines_at).then_some(CallAnswer::Declined),
             (ReplyVerdict::Send, None, _) => Some(CallAnswer::Accepted(VersionVector::new())),
             (ReplyVerdict::Send, Some(_), Route::NoMajority) => Some(CallAnswer::NoMajority),
             (ReplyVerdict::Send, Some(write), Route::Here)
-                if standing.ticket == Some(task.ticket) && !process.is_stale(now) =>
+                if routing.ticket == Some(task.ticket) && !process.is_stale(now) =>
             {
                 process.choice.open_write();
                 task.run = Some(self.begin_run(write));

@@ -147,8 +147,8 @@ impl SiteProcess {
     }
 
     pub(super) fn describe(&self) -> String {
-        let (report, standing) = (self.choice.report(), self.choice.standing());
-        let tenure = standing.ticket.map(|ticket| ticket.tenure);
+        let (report, routing) = (self.choice.report(), self.choice.routing());
+        let tenure = routing.ticket.map(|ticket| ticket.tenure);
         format!(
             "node{}{} reaches {:?}, names {:?}, follows {}: {:?}, {} witnesses",
             report.node,
@@ -156,8 +156,8 @@ impl SiteProcess {
             report.reached.as_deref().unwrap_or_default(),
             report.primary,
             tenure.map_or("none".to_owned(), |it| format!("{}.{:02x}.{}", it.node, it.boot as u8, it.term)),
-            standing.route,
-            standing.witnesses.len()
+            routing.route,
+            routing.witnesses.len()
         )
     }
 }

@@ -16,7 +16,7 @@ use crate::session::{ClientContext, Request, context_of, dot};
 /// How long a node waits until it includes a request's context.
 const CONTEXT_WAIT: Micros = 2_000_000;
 /// How long a client waits for an answer.
-const PATIENCE: Micros = 5_000_000;
+const CLIENT_TIMEOUT: Micros = 5_000_000;
 /// How long a client takes to notice that its connection broke.
 const BROKEN: Micros = 200_000;
 /// How long a client waits before it repeats a write with an idempotency key, if the node was not running.
@@ -67,7 +67,7 @@ impl World {
         self.requests.push(Request { answer_lost, ..request });
         let way = self.clients.u64(50..300);
         self.after(way, WorldEvent::Asked(index));
-        self.after(PATIENCE, WorldEvent::ClientGivesUp(index));
+        self.after(CLIENT_TIMEOUT, WorldEvent::ClientGivesUp(index));
     }
 
     /// Repeats a write with the same idempotency key at the same machine.

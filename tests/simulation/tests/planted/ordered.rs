@@ -30,7 +30,7 @@ pub(crate) const ORDERED_BUGS: &[Bug] = &[
         name: "old-reports-believed",
         places: &[
             at(HANDOVER, "«self.updated.since(self.reach_changed) >= SETTLE_MS»", "true"),
-            at(HANDOVER, "«self.updated.since(self.reach_changed) >= patience_ms»", "true"),
+            at(HANDOVER, "«self.updated.since(self.reach_changed) >= timeout_ms»", "true"),
         ],
     },
     one("tenure-outlasts-its-majority", &[at(HANDOVER, "«order.boot.wrapping_add(1)»", "order.boot")]),

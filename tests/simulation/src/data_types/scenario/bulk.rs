@@ -1,6 +1,6 @@
 //! The requests that scenarios have for many elements or several keys at once.
 
-use causeway_checker::data_types::{LIST_NAMES, NAMES, OrderedCommand, RankRange, RedisCommand, Scalar, ValueKind};
+use causeway_checker::data_types::{LIST_NAMES, NAMES, RankRange, RankedCommand, RedisCommand, Scalar, ValueKind};
 
 use super::{Forms, KeyCall, KeyCommand, KeyUsage, Move, ScenarioGenerator, Types};
 use crate::schedule::pick;
@@ -24,7 +24,7 @@ impl ScenarioGenerator {
 
     /// Returns moves in which a key changes while a node scans it for a peer's bulk removal. Random moves seldom do that.
     pub(super) fn race_with_a_scan(&mut self) -> Vec<Move> {
-        if self.layout.forms != Forms::New || self.types == Types::Unordered {
+        if self.layout.forms != Forms::New || self.types == Types::Unranked {
             return Vec::new();
         }
         if self.types != Types::Bulk && self.rng.bool() {
@@ -89,7 +89,7 @@ impl ScenarioGenerator {
             KeyUsage::Hash | KeyUsage::HashOfCounters => RedisCommand::Put(ValueKind::Hash, name, self.value(7)),
             KeyUsage::SortedSet => self.on_sorted_set(name),
             KeyUsage::List => match self.new_list_name(key) {
-                Some(name) => RedisCommand::Ordered(ValueKind::List, OrderedCommand::Push(self.side(), name)),
+                Some(name) => RedisCommand::Ranked(ValueKind::List, RankedCommand::Push(self.side(), name)),
                 None => self.on_list(key),
             },
             _ => self.command(key, true),
@@ -122,5 +122,5 @@ impl ScenarioGenerator {
 }
 
 fn keep(first: usize, count: usize) -> RedisCommand {
-    RedisCommand::Ordered(ValueKind::List, OrderedCommand::Keep(RankRange { first, count }))
+    RedisCommand::Ranked(ValueKind::List, RankedCommand::Keep(RankRange { first, count }))
 }

@@ -1,6 +1,6 @@
 //! The commands that depend on the order of a list or a sorted set. They use the keyspace as the Redis port does.
 
-use causeway_checker::data_types::{OrderedCommand, RankRange, RedisReply, Scalar, Side};
+use causeway_checker::data_types::{RankRange, RankedCommand, RedisReply, Scalar, Side};
 use causeway_protocol::types::{Cause, CollectionType, Element, End, Keyspace, KeyspaceError, Span};
 
 use super::ports::{list_value, named_value, names, score, trim};
@@ -9,47 +9,47 @@ pub(super) fn execute(
     keys: &mut Keyspace<'_>,
     key: &str,
     kind: CollectionType,
-    command: OrderedCommand,
+    command: RankedCommand,
 ) -> Result<RedisReply, KeyspaceError> {
     let found = match command {
-        OrderedCommand::Push(side, name) => {
+        RankedCommand::Push(side, name) => {
             keys.push(key, end(side), &list_value(name, Scalar::NEW_IN_LIST))?;
             Vec::new()
         }
-        OrderedCommand::Insert { rank, side, name } => {
+        RankedCommand::Insert { rank, side, name } => {
             let (pivot, value) =
                 (ranked(keys, key, kind, RankRange { first: rank, count: 1 })?, list_value(name, Scalar::NEW_IN_LIST));
             pivot.iter().try_for_each(|pivot| keys.insert(key, pivot, end(side), &value))?;
             pivot
         }
-        OrderedCommand::Replace(rank, value) => {
+        RankedCommand::Replace(rank, value) => {
             let old = ranked(keys, key, kind, RankRange { first: rank, count: 1 })?;
             for element in &old {
                 keys.put_element(key, kind, &element.name, &list_value(named_value(element).0, value))?;
             }
             old
         }
-        OrderedCommand::Pop(side) => Vec::from_iter(keys.pop(key, kind, end(side))?),
-        OrderedCommand::Trim(ranks) => {
+        RankedCommand::Pop(side) => Vec::from_iter(keys.pop(key, kind, end(side))?),
+        RankedCommand::Trim(ranks) => {
             let removed = ranked(keys, key, kind, ranks)?;
             for element in &removed {
                 keys.remove_element_for(Some(Cause::Trim), key, kind, &element.name)?;
             }
             removed
         }
-        OrderedCommand::Keep(ranks) => {
+        RankedCommand::Keep(ranks) => {
             let kept = ranks.within(keys.len(key, kind)? as usize);
             trim(keys, key, kept.start as u64..kept.end as u64)?;
             Vec::new()
         }
-        OrderedCommand::Range(ranks) => ranked(keys, key, kind, ranks)?,
-        OrderedCommand::Rank(name) => {
+        RankedCommand::Range(ranks) => ranked(keys, key, kind, ranks)?,
+        RankedCommand::Rank(name) => {
             return Ok(RedisReply::Rank(keys.rank(key, kind, names(kind)[name])?.map(|rank| rank as usize)));
         }
-        OrderedCommand::Scores(min, max, side) => {
+        RankedCommand::Scores(min, max, side) => {
             keys.span(key, &Span::of_scores(min.map(score), max.map(score)), end(side))?.collect::<Result<_, _>>()?
         }
-        OrderedCommand::Names(min, max, side) => {
+        RankedCommand::Names(min, max, side) => {
             let [min, max] = [min, max].map(|bound| bound.map(|name| names(kind)[name]));
             keys.span(key, &Span::of_names(min, max), end(side))?.collect::<Result<_, _>>()?
         }

@@ -6,55 +6,51 @@ use super::event::element_slot;
 use super::list_order::Placement;
 use super::reading::{NamedValue, Scalar, ValueKind};
 use super::redis::RedisKey;
-use super::request::{OrderedCommand, RedisReply, Side};
+use super::request::{RankedCommand, RedisReply, Side};
 
 impl RedisKey {
-    pub(super) fn execute_ordered(
-        &mut self,
-        kind: ValueKind,
-        command: OrderedCommand,
-    ) -> Result<RedisReply, RedisReply> {
+    pub(super) fn execute_ranked(&mut self, kind: ValueKind, command: RankedCommand) -> Result<RedisReply, RedisReply> {
         let mut all = self.elements(kind)?;
         let found = match command {
-            OrderedCommand::Push(side, name) => {
+            RankedCommand::Push(side, name) => {
                 let rank = if side == Side::First { 0 } else { all.len() };
                 self.insert(all, rank, name, Some(side));
                 Vec::new()
             }
-            OrderedCommand::Rank(name) => return Ok(RedisReply::Rank(all.iter().position(|it| it.0 == name))),
+            RankedCommand::Rank(name) => return Ok(RedisReply::Rank(all.iter().position(|it| it.0 == name))),
             _ if all.is_empty() => Vec::new(),
-            OrderedCommand::Insert { rank, side, name } => {
+            RankedCommand::Insert { rank, side, name } => {
                 let rank = rank % all.len();
                 let pivot = all[rank];
                 self.insert(all, rank + usize::from(side == Side::Last), name, None);
                 vec![pivot]
             }
-            OrderedCommand::Replace(rank, value) => {
+            RankedCommand::Replace(rank, value) => {
                 let old = all[rank % all.len()];
                 self.put(kind, old.0, value)?;
                 vec![old]
             }
-            OrderedCommand::Pop(side) => {
+            RankedCommand::Pop(side) => {
                 let outermost = read_from(side, all)[0];
                 self.pop(kind, outermost.0)?;
                 vec![outermost]
             }
-            OrderedCommand::Trim(ranks) => {
+            RankedCommand::Trim(ranks) => {
                 let removed = &all[ranks.within(all.len())];
                 removed.iter().try_for_each(|(name, _)| self.remove(kind, *name).map(drop))?;
                 removed.to_vec()
             }
-            OrderedCommand::Keep(ranks) => {
+            RankedCommand::Keep(ranks) => {
                 all.drain(ranks.within(all.len()));
                 all.iter().try_for_each(|(name, _)| self.remove(kind, *name).map(drop))?;
                 Vec::new()
             }
-            OrderedCommand::Range(ranks) => all[ranks.within(all.len())].to_vec(),
-            OrderedCommand::Scores(min, max, side) => {
+            RankedCommand::Range(ranks) => all[ranks.within(all.len())].to_vec(),
+            RankedCommand::Scores(min, max, side) => {
                 all.retain(|(_, score)| (min.map(Scalar::Number), max.map(Scalar::Number)).contains(score));
                 read_from(side, all)
             }
-            OrderedCommand::Names(min, max, side) => {
+            RankedCommand::Names(min, max, side) => {
                 all.retain(|(name, _)| (min, max).contains(name));
                 all.sort_unstable();
                 read_from(side, all)

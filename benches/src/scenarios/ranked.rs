@@ -1,4 +1,4 @@
-//! Whether size and age slow down the ordered types: a sorted set of a million members beside a small one, and a queue through
+//! Whether size and age slow down the ranked types: a sorted set of a million members beside a small one, and a queue through
 //! which ten million jobs have passed beside a new one.
 
 use std::path::PathBuf;

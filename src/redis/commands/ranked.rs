@@ -38,7 +38,7 @@ impl Ranks {
 }
 
 /// Returns the elements with these ranks, the first one first.
-pub(super) fn ranked(
+pub(super) fn range(
     call: &Call,
     key: &str,
     kind: CollectionType,
